@@ -10,75 +10,96 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// companions returns the names of the other claims that match and share a pod with the plan's claim, or with another
-// companion. Neither such a claim nor its pod need exist.
+// A companion of a claim is another claim of the same pod or StatefulSet replica. Stopping the pods
+// of one claim affects its companions too, so this file finds those that the user hasn't named.
+
+// companions returns the names of the unnamed claims that match, and that share a pod or a replica
+// with the plan's claim or with another such claim. Neither the claim nor its pod has to exist.
 func (r *rescue) companions(p plan, matches func(types.NamespacedName) bool) []string {
+	// This is a breadth-first search, so found grows during the loop.
 	found := []string{p.target.Name}
 	for i := 0; i < len(found); i++ {
-		for _, name := range slices.Concat(claimsOf(r.app.users(found[i])), r.app.ofSameReplica(found[i])) {
-			if !slices.Contains(found, name) && !r.isNamed(name) && matches(types.NamespacedName{Namespace: p.target.Namespace, Name: name}) {
+		ofSamePods := claimsOf(r.workloads.podsUsing(found[i])...)
+		ofSameReplica := r.workloads.claimsOfSameReplica(found[i])
+		for _, name := range slices.Concat(ofSamePods, ofSameReplica) {
+			if slices.Contains(found, name) || r.isNamed(name) {
+				continue
+			}
+			if matches(types.NamespacedName{Namespace: p.target.Namespace, Name: name}) {
 				found = append(found, name)
 			}
 		}
 	}
+
+	// The first name is the plan's own claim.
 	return found[1:]
 }
 
-// deletedCompanions returns the names of the deleted claims that would go with the plan's pods, or come back empty.
+// deletedCompanions returns the names of the deleted companions that would be erased, or come back
+// empty, if the plan's pods stopped.
 func (r *rescue) deletedCompanions(p plan) []string {
-	return r.companions(p, func(name types.NamespacedName) bool {
-		switch claim := r.claims[name]; {
-		case slices.ContainsFunc(r.byClaim[name], r.isEndangered), slices.ContainsFunc(r.byClaim[name], r.mayBeEndangered):
+	return r.companions(p, func(key types.NamespacedName) bool { return r.mustBeRescuedWith(p, key) })
+}
+
+// mustBeRescuedWith reports whether the companion with the given name was deleted, and has to be
+// rescued together with the plan's claim.
+func (r *rescue) mustBeRescuedWith(p plan, key types.NamespacedName) bool {
+	// Stopping the pods would, or might, erase a volume of the companion.
+	for _, v := range r.byClaim[key] {
+		if r.isEndangered(v) || r.mayBeEndangered(v) {
 			return true
-		case claim == nil, claim.Spec.VolumeName == "":
-			// Without its finalizer, a claim goes although its pods are running. And a StatefulSet
-			// recreates one claim of a replica while the pod still waits for another.
-			return r.awaitsRescue(name) && len(slices.DeleteFunc(usersAmong(r.expected, name.Name), workload.HasEnded)) > 0
-		default:
-			return r.isDeleted(claim) && !r.isSettled(p, claim)
-		}
-	})
-}
-
-// isSettled reports whether the deleted claim gets its volume back, even if it isn't restarted with the plan's claim.
-func (r *rescue) isSettled(p plan, claim *corev1.PersistentVolumeClaim) bool {
-	v := r.volumeOf(claim)
-	isReserved := v != nil && v.state == reserved && guard.Retains(v.pv) && v.pv.DeletionTimestamp == nil
-	// A restart recreates only the named claims, so the new pod would wait for this one forever.
-	return isReserved && (!r.needsRestart(p) || r.isDraining(claim.Name))
-}
-
-// awaitsRescue reports whether the name has a volume that can still be rescued, and none that is reserved for it.
-func (s *snapshot) awaitsRescue(name types.NamespacedName) bool {
-	canBeRescued := func(v *volume) bool {
-		isLost := v.deletionBegun() || (v.pv.DeletionTimestamp != nil && !v.isVanishing())
-		return v.lacksClaim() && !isLost && v.loss == "" && !s.isPassedOver(v, request{})
-	}
-	isReserved := func(v *volume) bool { return v.state == reserved && v.pv.DeletionTimestamp == nil }
-	return slices.ContainsFunc(s.byClaim[name], canBeRescued) && !slices.ContainsFunc(s.byClaim[name], isReserved)
-}
-
-// wentWithItsPod reports whether the deleted claim is probably an ephemeral one whose pod has stopped, which is no accident.
-func (r *rescue) wentWithItsPod(name types.NamespacedName) bool {
-	return r.isEphemeral(name) && (r.claims[name] == nil || r.isDraining(name.Name))
-}
-
-// lackedClaims returns the names of the claims that the pods need, and that neither exist nor are created for them.
-func (r *rescue) lackedClaims(namespace string, pods []*corev1.Pod) []string {
-	return filter(claimsOf(pods), func(name string) bool {
-		claim := r.claims[types.NamespacedName{Namespace: namespace, Name: name}]
-		return (claim == nil || claim.DeletionTimestamp != nil) && !r.app.isFromTemplate(name, r.expected)
-	})
-}
-
-// claimsOf returns the names of the pods' claims, except ephemeral ones.
-func claimsOf(pods []*corev1.Pod) (names []string) {
-	for _, pod := range pods {
-		for _, v := range pod.Spec.Volumes {
-			if v.PersistentVolumeClaim != nil {
-				names = appendNew(names, v.PersistentVolumeClaim.ClaimName)
-			}
 		}
 	}
-	return names
+
+	// A pod can need a claim that is gone or has no volume. A claim whose finalizer was removed
+	// disappears although its pods are running, and a StatefulSet recreates one claim of a replica
+	// while the pod still waits for another. Such a claim would come back empty.
+	claim := r.claims[key]
+	if claim == nil || claim.Spec.VolumeName == "" {
+		return r.awaitsRescue(key) && r.isNeededByPod(key.Name)
+	}
+
+	return r.isDeleted(claim) && !r.returnsByItself(p, claim)
+}
+
+// isNeededByPod reports whether an unfinished pod, or a replica that has yet to be created, uses
+// the claim.
+func (r *rescue) isNeededByPod(claim string) bool {
+	unfinished := without(podsUsingClaim(r.expectedPods, claim), workload.HasEnded)
+	return len(unfinished) > 0
+}
+
+// returnsByItself reports whether the deleted companion gets its volume back even if it isn't
+// restarted with the plan's claim.
+func (r *rescue) returnsByItself(p plan, companion *corev1.PersistentVolumeClaim) bool {
+	v := r.volumeOf(companion)
+	if v == nil || !v.hasLastingReservation() || !guard.Retains(v.pv) {
+		return false
+	}
+
+	// A restart recreates only the named claims, so its new pods would wait for the companion
+	// forever. That doesn't matter if the companion's pods are all stopping anyway.
+	return !r.needsRestart(p) || r.isDraining(companion.Name)
+}
+
+// awaitsRescue reports whether the claim name has a volume that can still be rescued, and no volume
+// that is already reserved for it.
+func (s *snapshot) awaitsRescue(key types.NamespacedName) bool {
+	volumes := s.byClaim[key]
+	return slices.ContainsFunc(volumes, s.canBeRescued) && !slices.ContainsFunc(volumes, (*volume).hasLastingReservation)
+}
+
+// canBeRescued reports whether the volume has lost its claim, and undelete with that claim's name
+// could still bring it back.
+func (s *snapshot) canBeRescued(v *volume) bool {
+	if !v.lacksClaim() || v.nodeLoss != "" || s.isMigrationLeftover(v, request{}) {
+		return false
+	}
+	isDeletedForGood := v.pv.DeletionTimestamp != nil && !v.isTerminatingButIntact()
+	return !isDeletedForGood && !v.deletionBegun()
+}
+
+// hasLastingReservation reports whether the volume is reserved, and its PV isn't Terminating.
+func (v *volume) hasLastingReservation() bool {
+	return v.state == reserved && v.pv.DeletionTimestamp == nil
 }

@@ -12,48 +12,80 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// completion offers words for each volume whose claim is deleted. To be quick, it lists only volumes and claims.
-func completion(o *options.Options, namespace string, wordsOf func(*corev1.PersistentVolume) []string) query.Completion {
-	return func(ctx context.Context) (words []string, _ error) {
-		c, err := connect(ctx, o, false)
+// This file has the shell completion of both commands.
+
+// completion returns a completion that offers wordsOf each PV whose claim is deleted. To be quick,
+// it lists only the PVs, and the claims of the namespace ("" for all).
+func completion(
+	o *options.Options, namespace string, wordsOf func(*corev1.PersistentVolume) []string,
+) query.Completion {
+	return func(ctx context.Context) ([]string, error) {
+		c, err := connect(ctx, o, readOnly)
 		if err != nil {
 			return nil, err
 		}
-		all, err := listPVs(ctx, c)
+
+		pvs, err := listPVs(ctx, c)
 		s := &snapshot{namespace: namespace}
-		_ = s.readClaims(ctx, c) // Without the claims, only the terminating ones are not offered.
-		for _, pv := range all {
-			lacksClaim := pv.Spec.ClaimRef != nil && (showsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)]))
-			if lacksClaim {
-				words = append(words, wordsOf(pv)...)
-			}
+		// If the claims can't be listed, the only loss is that Terminating claims aren't offered.
+		_ = s.readClaims(ctx, c)
+
+		var words []string
+		for _, pv := range filter(pvs, s.seemsToLackClaim) {
+			words = append(words, wordsOf(pv)...)
 		}
 		return words, err
 	}
 }
 
-func namespaceOf(pv *corev1.PersistentVolume) []string { return []string{pv.Spec.ClaimRef.Namespace} }
+// seemsToLackClaim reports whether the PV is released or reserved, or its claim is deleted. Unlike
+// volume.lacksClaim, it needs no indexed snapshot.
+func (s *snapshot) seemsToLackClaim(pv *corev1.PersistentVolume) bool {
+	if pv.Spec.ClaimRef == nil {
+		return false
+	}
+	return showsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)])
+}
 
-func driverOf(pv *corev1.PersistentVolume) []string {
+// namespaceWords completes --namespace.
+func namespaceWords(pv *corev1.PersistentVolume) []string {
+	return []string{pv.Spec.ClaimRef.Namespace}
+}
+
+// driverWords completes --driver. It offers nothing for a volume without a CSI driver.
+func driverWords(pv *corev1.PersistentVolume) []string {
 	if name := locate.VolumeDriver(pv); name != locate.NoDriver {
 		return []string{name}
 	}
 	return nil
 }
 
+// completeArgument completes the arguments of undelete. With --all, there are none.
 func (o *undeleteCommand) completeArgument(ctx context.Context) ([]string, error) {
-	namespace, err := namespaceOrDefault(ctx, o.Options, o.request.Namespace)
-	if err != nil || o.request.all {
+	namespace, err := namespaceOrDefault(ctx, o.Options, o.flags.Namespace)
+	if err != nil || o.flags.all {
 		return nil, err
 	}
-	return completion(o.Options, namespace, func(pv *corev1.PersistentVolume) []string {
-		switch claim := guard.ClaimOf(pv); {
-		case slices.Contains(o.Args, claim.Name), slices.Contains(o.Args, "pv/"+pv.Name):
-		case claim.Namespace == namespace:
-			return []string{claim.Name, "pv/" + pv.Name}
-		case o.request.Namespace == "": // A volume needs no --namespace.
-			return []string{"pv/" + pv.Name}
-		}
+
+	complete := completion(o.Options, namespace, func(pv *corev1.PersistentVolume) []string {
+		return o.argumentWords(pv, namespace)
+	})
+	return complete(ctx)
+}
+
+// argumentWords returns the arguments that would select the PV, unless the command line already
+// has one of them.
+func (o *undeleteCommand) argumentWords(pv *corev1.PersistentVolume, namespace string) []string {
+	claim := guard.ClaimOf(pv)
+	pvArgument := "pv/" + pv.Name
+	switch {
+	case slices.Contains(o.Args, claim.Name), slices.Contains(o.Args, pvArgument):
 		return nil
-	})(ctx)
+	case claim.Namespace == namespace:
+		return []string{claim.Name, pvArgument}
+	case o.flags.Namespace == "":
+		// Without --namespace, pv/NAME works for a volume of any namespace.
+		return []string{pvArgument}
+	}
+	return nil
 }

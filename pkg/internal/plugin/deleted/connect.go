@@ -13,40 +13,54 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
-// connection reaches the API server, and knows its time. Deadlines count from timestamps of that server, so the clock of
-// a workstation must not decide whether one has passed.
+// connection is a client that also knows the API server's time. Deadlines count from that server's
+// timestamps, so the clock of a workstation must not decide whether a deadline has passed.
 type connection struct {
 	kubernetes.Interface
+	// clock returns the API server's time.
 	clock func() time.Time
-	// workers is how many requests together sends at a time. Zero means one.
+	// workers is how many requests inParallel sends at a time. Zero means one.
 	workers int
 }
 
-func connect(ctx context.Context, o *options.Options, mayWrite bool) (*connection, error) {
+// access says whether a connection may change objects.
+type access int
+
+const (
+	readOnly access = iota
+	readWrite
+)
+
+// connect returns a connection to the cluster that the options name.
+func connect(ctx context.Context, o *options.Options, mode access) (*connection, error) {
 	config, err := cluster.RESTConfig(ctx, o.Address())
 	if err != nil {
 		return nil, err
 	}
-	if !mayWrite {
+	if mode == readOnly {
 		config.Wrap(query.ReadOnly)
 	}
 	clients, err := o.Clients(config)
 	if err != nil {
 		return nil, err
 	}
-	// This client has no rate limit, which could make a write miss its deadline.
-	return &connection{Interface: clients.Caches, clock: serverclock.Of(clients.Caches).Now, workers: 16}, nil
+
+	// This client has no rate limit. A limit could make a write miss its deadline.
+	client := clients.Caches
+	return &connection{Interface: client, clock: serverclock.Of(client).Now, workers: 16}, nil
 }
 
 // now returns the API server's time, cut to whole seconds like all timestamps of Kubernetes.
 func (c *connection) now() time.Time { return c.clock().UTC().Truncate(time.Second) }
 
-// together calls read for each index below n, concurrently. Each gets its turn even after a timeout, so that it has the error.
-func (c *connection) together(ctx context.Context, n int, read func(i int)) {
+// inParallel calls read for each index below n, concurrently. It makes every call even after ctx
+// has ended, so that each call records its error instead of leaving an empty result.
+func (c *connection) inParallel(ctx context.Context, n int, read func(i int)) {
 	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), max(c.workers, 1), n, read)
 }
 
-// namespaceOrDefault returns the given namespace, else that of the kubeconfig's context.
+// namespaceOrDefault returns the given namespace or, if it is empty, the namespace of the
+// kubeconfig's context.
 func namespaceOrDefault(ctx context.Context, o *options.Options, given string) (string, error) {
 	if given != "" {
 		return given, nil

@@ -21,17 +21,18 @@ import (
 // maxDescribed limits the volumes that are described for one name. Hourly backups leave dozens.
 const maxDescribed = 5
 
-// Describer gives the answer of the command deleted for single PVCs, so that explain agrees with it. It reads the cluster
-// at most once.
+// Describer gives the answer of the command deleted for single PVCs, so that explain agrees with
+// that command. It reads the cluster at most once.
 type Describer struct {
 	Options *options.Options
-	// Namespace is that of all PVCs that will be described, or empty if they can be in any.
+	// Namespace is the namespace of all PVCs that will be described, or "" if they can be in any.
 	Namespace string
 	// PVs are all PersistentVolumes of the cluster, which the caller has already listed.
 	PVs []*corev1.PersistentVolume
-	// Namespaces returns those that the caller has read, which saves a request for each PVC.
+	// Namespaces returns the namespaces that the caller has read, which saves a request for each PVC.
 	Namespaces func() (map[string]*corev1.Namespace, error)
 
+	// connection and snapshot are nil until they are first needed.
 	connection *connection
 	snapshot   *snapshot
 }
@@ -39,110 +40,164 @@ type Describer struct {
 // Description is what deleted says about a PVC name.
 type Description struct {
 	Paragraphs []string
-	// Terminating reports that the PVC counts as deleted but still has its volume, whose fate the paragraphs include.
+	// Terminating reports that the PVC counts as deleted, but still has its volume. The paragraphs
+	// then say what will happen to that volume.
 	Terminating bool
 }
 
-// Describe returns the description, which is empty for most PVCs. claim has the name now, and is nil if no PVC does.
-func (d *Describer) Describe(ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim) (_ Description, err error) {
+// Describe returns the description of a PVC name, which is empty for most PVCs. claim is the PVC
+// that currently has the name, or nil.
+func (d *Describer) Describe(
+	ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim,
+) (Description, error) {
 	if d.connection == nil {
-		if d.connection, err = connect(ctx, d.Options, false); err != nil {
+		c, err := connect(ctx, d.Options, readOnly)
+		if err != nil {
 			return Description{}, err
 		}
+		d.connection = c
 	}
+
 	if d.snapshot == nil {
 		if !d.mayBeListed(ctx, name, claim) {
 			return Description{}, nil
 		}
-		listed := func(context.Context, *connection) ([]*corev1.PersistentVolume, error) { return d.PVs, nil }
-		if d.snapshot, err = readWith(ctx, d.connection, d.Options, d.Namespace, listed); err != nil {
-			return Description{}, withRole(err)
+		knownPVs := func(context.Context, *connection) ([]*corev1.PersistentVolume, error) { return d.PVs, nil }
+		s, err := readWith(ctx, d.connection, d.Options, d.Namespace, knownPVs)
+		if err != nil {
+			return Description{}, withRoleHint(err)
 		}
+		d.snapshot = s
 	}
 	return d.snapshot.describe(name), nil
 }
 
-// mayBeListed reports whether there is anything to describe. It spares a healthy PVC the search for sidecars, which
-// lists all pods of the cluster.
-func (d *Describer) mayBeListed(ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim) bool {
+// mayBeListed reports whether there is anything to describe. It decides from a partial snapshot, so
+// that a healthy PVC doesn't cause the search for sidecars, which lists all pods of the cluster.
+func (d *Describer) mayBeListed(
+	ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim,
+) bool {
 	s := snapshot{
-		inventory: &locate.Inventory{}, namespace: name.Namespace, pvs: d.PVs,
-		claims: map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
+		inventory: &locate.Inventory{},
+		namespace: name.Namespace,
+		pvs:       d.PVs,
+		claims:    map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
 	}
 	if known, _ := d.Namespaces(); known[name.Namespace] != nil {
-		s.namespaces = map[string]namespaceFacts{name.Namespace: s.factsOf(known[name.Namespace])}
+		s.namespaces = map[string]namespaceFacts{name.Namespace: s.namespaceFactsOf(known[name.Namespace])}
 	} else {
 		s.readNamespaces(ctx, d.connection)
 	}
 	s.indexClaims()
-	return slices.ContainsFunc(s.namesakes(name.Namespace, name.Name), (*volume).lacksClaim)
+
+	return slices.ContainsFunc(s.volumesOfClaimName(name.Namespace, name.Name), (*volume).lacksClaim)
 }
 
-func (s *snapshot) describe(name types.NamespacedName) (d Description) {
+// describe returns a paragraph for each volume that deleted lists under the name, followed by notes.
+func (s *snapshot) describe(name types.NamespacedName) Description {
+	claim := s.claims[name]
 	var listed []*volume
 	var notes []string
-	for _, v := range s.namesakes(name.Namespace, name.Name) {
-		if v.claim != name {
-			notes = append(notes, fmt.Sprintf("PersistentVolume %s was rescued from a PVC of this name as PVC %s.", v.pv.Name, v.claim.Name))
+	for _, v := range s.volumesOfClaimName(name.Namespace, name.Name) {
+		if v.claimKey != name {
+			notes = append(notes, fmt.Sprintf("PersistentVolume %s was rescued from a PVC of this name as PVC %s.",
+				v.pv.Name, v.claimKey.Name))
 		}
-		if v.lacksClaim() {
-			notes = appendNew(notes, v.lossNote())
+		if !v.lacksClaim() {
+			continue
 		}
-		// A claim that waits for the volume in its spec has that as its cause already.
-		isRequested := s.claims[name] != nil && s.claims[name].Spec.VolumeName == v.pv.Name && v.heldBy == nil
-		if v.lacksClaim() && !isRequested {
-			listed, notes = append(listed, v), appendNew(notes, v.sidecarNote())
-			d.Terminating = d.Terminating || (v.state == terminating && v.claim == name)
+		notes = appendNew(notes, v.nodeLossNote())
+
+		// If the claim waits for the volume that its spec names, explain already gives that cause.
+		isAwaitedByClaim := claim != nil && claim.Spec.VolumeName == v.pv.Name && v.deletedClaim == nil
+		if !isAwaitedByClaim {
+			listed = append(listed, v)
+			notes = appendNew(notes, v.sidecarNote())
 		}
 	}
-	if len(listed) > 1 {
-		d.Paragraphs = []string{"Several volumes have had this name, and the newest may be an empty replacement."}
+
+	isTerminating := slices.ContainsFunc(listed, func(v *volume) bool {
+		return v.state == terminating && v.claimKey == name
+	})
+	return Description{
+		Paragraphs:  append(s.describeVolumes(name.Namespace, listed), notes...),
+		Terminating: isTerminating,
 	}
-	// The latest release comes first, because that is most likely the accident. A reserved volume has lost that time.
+}
+
+// describeVolumes returns the paragraphs about the volumes of one name. It sorts the volumes.
+func (s *snapshot) describeVolumes(namespace string, volumes []*volume) []string {
+	// The latest release comes first, because it is most likely the accident. A reserved volume no
+	// longer records its release, and counts as the latest.
 	releasedAt := func(v *volume) time.Time { return cmp.Or(v.releasedAt(s.now), s.now) }
-	slices.SortStableFunc(listed, func(a, b *volume) int { return releasedAt(b).Compare(releasedAt(a)) })
-	for _, v := range listed[:min(len(listed), maxDescribed)] {
-		d.Paragraphs = append(d.Paragraphs, s.describeVolume(v))
+	slices.SortStableFunc(volumes, func(a, b *volume) int { return releasedAt(b).Compare(releasedAt(a)) })
+
+	var paragraphs []string
+	if len(volumes) > 1 {
+		paragraphs = []string{"Several volumes have had this name, and the newest may be an empty replacement."}
 	}
-	if more := len(listed) - maxDescribed; more > 0 {
-		d.Paragraphs = append(d.Paragraphs, fmt.Sprintf("To list %d more, run %s", more, hint.Plugin("deleted -o wide -n "+name.Namespace)))
+	for _, v := range volumes[:min(len(volumes), maxDescribed)] {
+		paragraphs = append(paragraphs, s.describeVolume(v))
 	}
-	d.Paragraphs = append(d.Paragraphs, notes...)
-	return d
+	if more := len(volumes) - maxDescribed; more > 0 {
+		command := hint.Plugin("deleted -o wide -n " + namespace)
+		paragraphs = append(paragraphs, fmt.Sprintf("To list %d more, run %s", more, command))
+	}
+	return paragraphs
 }
 
+// describeVolume says what happens to the volume and, if a command helps, which one to run.
 func (s *snapshot) describeVolume(v *volume) string {
-	deletion, cause, _ := v.deletion(s.now)
-	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)", v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(waits.CreatedAt(v.pv)))
-	undelete := hint.Command(remedy.UndeleteClaims(v.claim.Namespace, v.claim.Name))
-	earlier := "An earlier PVC of this name left behind " + pv + ": " + cause + "."
-	claim := s.claims[v.claim]
-	isPending := claim != nil && claim.Spec.VolumeName == ""
-	needsOnlyAClaim := v.state == reserved && (claim == nil || isPending)
-	awaitsRebinding := isPending && rebind.Offers(v.class, v.pv) // The cause of that wait has its own advice.
+	deletion := v.deletion(s.now)
+	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)",
+		v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(waits.CreatedAt(v.pv)))
+	undelete := undeleteHint(v.claimKey.Namespace, v.claimKey.Name)
+
 	switch {
-	case v.needsCopy(): // Its note has the advice.
-		return "The data of the deleted PVC is on " + pv + ": " + cause + "."
+	case v.needsCopy():
+		// The volume's sidecarNote has the advice.
+		return "The data of the deleted PVC is on " + pv + ": " + deletion.cause + "."
 	case v.state == terminating:
-		return "PVC " + v.claim.Name + " is being deleted: once its pods are gone, " + v.afterPodExit().Text + ". If that was an accident, first run " + undelete
-	case v.heldBy != nil:
-		return "The deleted PVC still has " + pv + ": " + cause + ". For the next step, run " + undelete
-	case s.isLeftOver(v):
-		return pv + " is left over from a rescue or a migration: " + cause + "."
-	case deletion == deletionBegun:
-		return earlier + " Its data may be gone."
-	case needsOnlyAClaim, awaitsRebinding, v.loss != "":
-		return earlier
+		return "PVC " + v.claimKey.Name + " is being deleted: once its pods are gone, " + v.afterPodExit().Text +
+			". If that was an accident, first run " + undelete
+	case v.deletedClaim != nil:
+		return "The deleted PVC still has " + pv + ": " + deletion.cause + ". For the next step, run " + undelete
+	case s.isSuperseded(v):
+		return pv + " is left over from a rescue or a migration: " + deletion.cause + "."
 	}
-	return earlier + " To get its data back, run " + hint.Command(remedy.UndeleteVolumes(v.pv.Name))
+
+	leftBehind := "An earlier PVC of this name left behind " + pv + ": " + deletion.cause + "."
+	claim := s.claims[v.claimKey]
+	isPending := claim != nil && claim.Spec.VolumeName == ""
+	canBeClaimed := claim == nil || isPending
+	switch {
+	case deletion.kind == deletionBegun:
+		return leftBehind + " Its data may be gone."
+	case v.state == reserved && canBeClaimed:
+		// The volume needs only a claim, and no further command.
+		return leftBehind
+	case isPending && rebind.Offers(v.class, v.pv):
+		// The claim waits for rebinding, for which explain has its own advice.
+		return leftBehind
+	case v.nodeLoss != "":
+		// The volume's nodeLossNote has the advice.
+		return leftBehind
+	}
+	return leftBehind + " To get its data back, run " + hint.Command(remedy.UndeleteVolumes(v.pv.Name))
 }
 
-// isLeftOver reports whether a migration or a rescue has replaced the released volume. That still holds after a second
-// accident has released the rescued volume too.
-func (s *snapshot) isLeftOver(v *volume) bool {
-	replaced := func(other *volume) bool {
-		wasUsedLater := other.state == inUse || other.releasedAt(s.now).After(v.releasedAt(s.now))
-		return other.lastReceipt.From != "" && wasUsedLater
+// isSuperseded reports whether a migration or a rescue has replaced the released volume. That stays
+// true after a second accident has released the rescued volume too.
+func (s *snapshot) isSuperseded(v *volume) bool {
+	if v.state != released {
+		return false
 	}
-	return v.state == released && (s.isPassedOver(v, request{}) || slices.ContainsFunc(s.byClaim[v.claim], replaced))
+	if s.isMigrationLeftover(v, request{}) {
+		return true
+	}
+	return slices.ContainsFunc(s.byClaim[v.claimKey], func(other *volume) bool {
+		wasRescued := other.lastReceipt.From != ""
+		wasUsedLater := other.state == inUse || other.releasedAt(s.now).After(v.releasedAt(s.now))
+		return wasRescued && wasUsedLater
+	})
 }

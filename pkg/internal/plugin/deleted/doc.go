@@ -1,18 +1,72 @@
-// Package deleted has the commands deleted, which lists the volumes of deleted claims, and undelete, which brings one
-// back. Both read a snapshot of the cluster, and ask the packages guard and rebind what the sidecar would do.
+// Package deleted has two commands: deleted lists the volumes of deleted claims (PVCs), and undelete
+// brings them back. Both read a snapshot of the cluster, and ask the packages guard and rebind what
+// the sidecar would do. docs/design/undelete.md has the rules of undelete, and the reasons for them.
 //
-// docs/design/undelete.md has the rules of undelete, which these files implement:
+// # Terms
 //
-//   - situation.go puts each named PVC in exactly one situation.
-//   - choose.go and plan.go return an error for a volume that can't be rescued.
-//   - refusals.go has a row for each restart that isn't safe. Prefer a new row to more machinery.
-//   - companions.go finds the other PVCs of a pod, even if they or the pod are gone.
-//   - reverted.go handles a volume whose Retain the API server has not kept.
+//   - To reserve a volume is to remove the UID from its claimRef. Kubernetes then keeps the volume
+//     for the next claim of that name.
+//   - The countdown of a released volume is its delete delay, after which the sidecar erases it.
+//   - The binder is the controller in kube-controller-manager that binds claims to PVs.
+//   - A receipt is the annotation in which undelete records on a PV what it has done.
+//   - A claim is recreated if it has got a new volume, the interim volume, while the volume of an
+//     earlier claim of its name still exists.
+//   - A PV is recreated if undelete has replaced the Terminating object with a new one. That is a
+//     repair if the claim wasn't deleted.
+//   - Plain undelete, without --restart, deletes no claim or pod. A restart replaces the claim and
+//     its pods.
+//
+// # What both commands read
+//
+//  1. connect.go connects to the API server, and read.go reads the objects.
+//  2. snapshot.go indexes them.
+//  3. volume.go describes a PV and its claim, and driver.go the sidecar that would delete it.
+//  4. risk.go says whether the data is about to be erased, and safety.go until when it is safe.
+//
+// # The command deleted
+//
+//  1. list.go is the command and its output.
+//  2. entry.go makes a row for each volume.
+//  3. forecast.go predicts when the volume is erased, and whether it is rebound.
+//
+// describe.go gives the same answer for a single claim to the command explain.
+//
+// # The ordinary path of undelete
+//
+//  1. undelete.go parses the command line, and answer.go starts the work.
+//  2. apply.go serves each request, with the state and the writes of undeleter.go.
+//  3. protect.go first sets Retain where only a pod keeps the data.
+//  4. choose.go finds the volume that is meant.
+//  5. situation.go classifies the volume and its claim, and plan.go decides or refuses.
+//  6. reserve.go reserves the volume, with a patch from patch.go and the receipt of receipt.go.
+//  7. results.go records the outcome, advice.go says what to do next, and report.go prints both.
+//
+// # The loop of --restart
+//
+//  1. restart_report.go starts the loop in restart.go, and reports how it has ended.
+//  2. refresh.go rereads what may have changed.
+//  3. rescue.go is the view of all named claims, from which the next files decide without any I/O.
+//  4. step.go decides one step from the stages in stages.go.
+//  5. refusals.go lists the rules that forbid a restart, which hazards.go and obstacles.go check.
+//  6. turns.go lets one group of claims proceed at a time.
+//  7. restart.go takes the step. dryruns.go tries the writes first, and newclaim.go copies the claim.
+//
+// Plain undelete checks the same rules before it offers a restart, and resolutions.go words the
+// advice after a refusal. workloads.go and pods.go know the pods and StatefulSets of a claim, and
+// companions.go finds the other claims of those pods.
+//
+// # Other accidents
+//
+//   - recreate.go replaces a Terminating PV with the successor that successor.go builds.
+//   - repair.go gets a claim that wasn't deleted Bound to that successor.
+//   - managers.go restores the managedFields of a replaced PV or claim.
+//   - reverted.go reports a Retain that the API server has not kept.
 //   - unclaimed.go shows the PVs that have lost their claimRef.
-//   - recreate.go replaces a Terminating PV. For all commands, retention.MayBeCollected decides
-//     whether the driver might then erase the volume.
-//   - refresh.go, step.go and restart.go are the loop of --restart: they read, decide one step
-//     without any I/O, and take it. turns.go lets one group of PVCs proceed at a time.
+//   - overlooked.go warns about deleted claims that the user hasn't named.
+//   - notes.go warns about missing and Terminating PVs, lost nodes and other sidecars.
+//
+// permissions.go adds advice to Forbidden errors, signals.go handles Ctrl-C, complete.go has the
+// shell completion, and helpers.go has small helpers for slices and text.
 //
 // testdata/recreated-pv.golden.json and testdata/receipt*.golden.json show what undelete writes.
 package deleted

@@ -45,7 +45,7 @@ func TestEntries(t *testing.T) {
 	} {
 		w := newWorld(tc.changes...)
 		var rows []string
-		for _, e := range w.entries(w.volumes((*volume).lacksClaim)) {
+		for _, e := range w.entries(w.findVolumes((*volume).lacksClaim)) {
 			rows = append(rows, e.Volume+" "+e.deletionCell()+" "+e.Rebinds)
 		}
 		if got := strings.Join(rows, "; "); got != tc.want {

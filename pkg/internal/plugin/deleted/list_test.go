@@ -35,7 +35,7 @@ func TestList(t *testing.T) {
 		{"terminating in several namespaces", all(held, second, func(w *world) {
 			w.namespace, w.pv.Spec.ClaimRef.Namespace, w.pv.Spec.ClaimRef.UID = "", "shop", "new"
 			w.claims[types.NamespacedName{Namespace: "shop", Name: "data"}] = fixture.Claim("data").Namespace("shop").UID("new").Bound("w").Obj()
-			w.namespaces["shop"] = namespaceFacts{missing: true, deleted: noon}
+			w.namespaces["shop"] = namespaceFacts{isMissing: true, deleted: noon}
 			phase(corev1.VolumeBound, time.Minute)(w)
 		})},
 		{"terminating without a delay", all(held, noDelay)},
@@ -70,7 +70,7 @@ func TestNamespacesAreListedOnceOrReadOneByOne(t *testing.T) {
 			return !canList, nil, forbidden("namespaces")
 		})
 		w.readNamespaces(t.Context(), &connection{Interface: client})
-		if len(client.Actions()) != wantRequests || !w.namespaces["team"].deleted.Equal(noon) || !w.namespaces["gone"].missing {
+		if len(client.Actions()) != wantRequests || !w.namespaces["team"].deleted.Equal(noon) || !w.namespaces["gone"].isMissing {
 			t.Errorf("can list: %t; got %+v after the requests %v", canList, w.namespaces, client.Actions())
 		}
 	}

@@ -7,23 +7,31 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// fieldManager creates a claim or PersistentVolume that replaces another. As long as the object
-// has this manager, the old ones have yet to be restored, and a server-side apply can conflict.
+// When undelete replaces a claim or a PV, it gives the new object the managedFields of the old one.
+// Otherwise, the next server-side apply of the object's manifest could conflict.
+
+// fieldManager is the manager with which undelete creates a replacement. As long as an object has
+// this manager, its old managedFields have not been restored.
 const fieldManager = "csi-provisioner-undelete"
 
-// lacksManagers reports whether this command has created the object, and has yet to give it the
-// old field managers.
+// lacksManagers reports whether undelete has created the object, and has yet to give it the old
+// managedFields.
 func lacksManagers(object metav1.Object, old []metav1.ManagedFieldsEntry) bool {
-	isOurs := func(entry metav1.ManagedFieldsEntry) bool { return entry.Manager == fieldManager }
-	// If an earlier run left this manager on the old object, the patch could never be seen to have worked.
-	canRestore := len(old) > 0 && !slices.ContainsFunc(old, isOurs)
-	return canRestore && slices.ContainsFunc(object.GetManagedFields(), isOurs)
+	// If an earlier run left fieldManager on the old object, it would still be there after the
+	// patch, so the patch could never be seen to have worked.
+	canRestore := len(old) > 0 && !hasUndeleteManager(old)
+	return canRestore && hasUndeleteManager(object.GetManagedFields())
 }
 
-// managersPatch returns the write that restores the field managers on this version of the object.
-// A create cannot set them.
+func hasUndeleteManager(entries []metav1.ManagedFieldsEntry) bool {
+	return slices.ContainsFunc(entries, func(e metav1.ManagedFieldsEntry) bool { return e.Manager == fieldManager })
+}
+
+// managersPatch returns the patch that restores the old managedFields on this version of the
+// object. It takes a separate write, because a create can't set them.
 func managersPatch(object metav1.Object, old []metav1.ManagedFieldsEntry) []byte {
 	meta := metav1.ObjectMeta{ResourceVersion: object.GetResourceVersion(), ManagedFields: old}
-	patch, _ := json.Marshal(metav1.PartialObjectMetadata{ObjectMeta: meta}) // The entries came from the API server.
+	// This can't fail, because the entries came from the API server.
+	patch, _ := json.Marshal(metav1.PartialObjectMetadata{ObjectMeta: meta})
 	return patch
 }

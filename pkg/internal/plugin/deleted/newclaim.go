@@ -8,50 +8,72 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// savedClaim is what a restart keeps of the claim that it replaces. It has no owner references, because an owner that is
-// gone would make the garbage collector delete the new claim.
+// savedClaim is the copy that a restart keeps of the claim that it replaces, in the PV's receipt.
+// It has no owner references, because an owner that is gone would make the garbage collector delete
+// the new claim.
 type savedClaim struct {
 	Labels      map[string]string `json:"labels,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
-	// Without its ManagedFields, the next server-side apply that changes the claim fails with a conflict.
+	// Without its ManagedFields, the next server-side apply that changes the claim would conflict.
 	ManagedFields []metav1.ManagedFieldsEntry `json:"managedFields,omitempty"`
-	// Spec includes the data source. It is immutable, so the next apply would fail without it.
+	// Spec includes the data source, which is immutable, so the next apply would fail without it.
 	Spec corev1.PersistentVolumeClaimSpec `json:"spec"`
 }
 
-func saveClaim(claim *corev1.PersistentVolumeClaim) *savedClaim {
-	claim = claim.DeepCopy()
-	// These describe how the old claim got its volume. With the first one, the new claim would be Lost.
-	for _, key := range []string{
-		storagehelpers.AnnBindCompleted, wellknown.AnnStorageProvisioner, wellknown.AnnBetaStorageProvisioner,
-		wellknown.AnnProvisioningInProgress, wellknown.AnnSelectedNode, wellknown.AnnAlphaSelectedNode,
-	} {
-		delete(claim.Annotations, key)
-	}
-	return &savedClaim{Labels: claim.Labels, Annotations: claim.Annotations, ManagedFields: claim.ManagedFields, Spec: claim.Spec}
+// provisioningAnnotations describe how a claim got its volume, so the new claim must not inherit
+// them. With AnnBindCompleted, it would be Lost.
+var provisioningAnnotations = []string{
+	storagehelpers.AnnBindCompleted,
+	wellknown.AnnStorageProvisioner,
+	wellknown.AnnBetaStorageProvisioner,
+	wellknown.AnnProvisioningInProgress,
+	wellknown.AnnSelectedNode,
+	wellknown.AnnAlphaSelectedNode,
 }
 
-// claimFor returns the new claim. It names the volume, so that nothing is provisioned or cloned again.
+// saveClaim returns the copy of a claim that is about to be replaced.
+func saveClaim(claim *corev1.PersistentVolumeClaim) *savedClaim {
+	claim = claim.DeepCopy()
+	for _, key := range provisioningAnnotations {
+		delete(claim.Annotations, key)
+	}
+	return &savedClaim{
+		Labels:        claim.Labels,
+		Annotations:   claim.Annotations,
+		ManagedFields: claim.ManagedFields,
+		Spec:          claim.Spec,
+	}
+}
+
+// claimFor returns the new claim. It names the plan's volume, so that nothing is provisioned or
+// cloned again.
 func (c *savedClaim) claimFor(p plan) *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.target.Namespace, Name: p.target.Name, Labels: c.Labels, Annotations: c.Annotations},
-		Spec:       c.Spec,
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace:   p.target.Namespace,
+			Name:        p.target.Name,
+			Labels:      c.Labels,
+			Annotations: c.Annotations,
+		},
+		Spec: c.Spec,
 	}
 	claim.Spec.VolumeName = p.pv.Name
 	return claim
 }
 
-// record returns what the receipt has once the restart of the plan has begun.
-func (r *rescue) record(p plan) *restartRecord {
-	if record := p.begun(); record != nil {
+// restartRecordFor returns the record of the plan's ongoing restart, or else the record with which
+// a restart begins.
+func (r *rescue) restartRecordFor(p plan) *restartRecord {
+	if record := p.ongoingRestart(); record != nil {
 		return record
 	}
-	record := &restartRecord{VolumeUID: p.pv.UID, ClaimUID: p.existing.UID}
+
+	record := &restartRecord{VolumeUID: p.pv.UID, ClaimUID: p.existingClaim.UID}
 	if p.interim != nil {
 		record.Interim = p.interim.pv.Name
 	}
-	if !r.recreatedBySet(p) {
-		record.Claim = saveClaim(p.existing)
+	if !r.isRecreatedByStatefulSet(p) {
+		record.Claim = saveClaim(p.existingClaim)
 	}
 	return record
 }

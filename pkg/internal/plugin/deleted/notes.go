@@ -11,34 +11,35 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
-// ifRecreatedEarlier follows the statement that a PersistentVolume is missing, which a killed undelete can have caused.
+// This file has the notes that both commands print below their results.
+
+// ifRecreatedEarlier follows the statement that a PV is missing. An undelete that was killed while
+// it recreated the PV can have caused that.
 const ifRecreatedEarlier = "If an earlier undelete has printed its manifest, create it from that. " +
 	"Otherwise, only the storage system or a backup can still have the data"
 
-// lacksPV reports whether the claim, which may be nil, names a PersistentVolume that doesn't exist.
-func (s *snapshot) lacksPV(claim *corev1.PersistentVolumeClaim) bool {
-	if claim == nil || claim.Spec.VolumeName == "" || s.volumeOf(claim) != nil {
-		return false
-	}
-	return !slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return pv.Name == claim.Spec.VolumeName })
-}
-
-// volumeNotes returns a note for each claim of the namespace whose PersistentVolume is missing or deleted, although no list
-// of deleted claims shows that. namespace is "" for all. A missing one is left out for the claims that the output reports anyway.
-func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []string) {
+// brokenPVNotes returns a note for each claim in the namespace ("" for all) whose PV is missing or
+// Terminating, because the list of deleted claims doesn't show those. A missing PV isn't noted for
+// the claims in alreadyReported.
+func (s *snapshot) brokenPVNotes(namespace string, alreadyReported ...string) []string {
+	var notes []string
 	for key, claim := range s.claims {
-		// Any other claim may have got a new volume after the PersistentVolumes were listed.
-		isBroken := claim.Status.Phase == corev1.ClaimLost || s.isDeleted(claim)
-		switch v := s.volumeOf(claim); {
-		case namespace != "" && key.Namespace != namespace:
-		case isBroken && s.lacksPV(claim) && !slices.Contains(reported, key.Name):
-			notes = append(notes, fmt.Sprintf("PersistentVolume %s of PVC %s is missing. %s.", claim.Spec.VolumeName, key, ifRecreatedEarlier))
-		case v == nil, v.state != inUse, v.pv.DeletionTimestamp == nil:
-		case v.repairHazard() != "":
-			notes = append(notes, v.copyWarning()+".")
-		default:
+		if namespace != "" && key.Namespace != namespace {
+			continue
+		}
+
+		// Any other claim may have got a new PV after the PVs were listed.
+		isLostOrDeleted := claim.Status.Phase == corev1.ClaimLost || s.isDeleted(claim)
+		if isLostOrDeleted && s.lacksPV(claim) && !slices.Contains(alreadyReported, key.Name) {
+			notes = append(notes, fmt.Sprintf("PersistentVolume %s of PVC %s is missing. %s.",
+				claim.Spec.VolumeName, key, ifRecreatedEarlier))
+			continue
+		}
+
+		if v := s.volumeOf(claim); v != nil && v.state == inUse && v.pv.DeletionTimestamp != nil {
 			notes = append(notes, v.deletedInUseNote())
 		}
 	}
@@ -46,15 +47,58 @@ func (s *snapshot) volumeNotes(namespace string, reported ...string) (notes []st
 	return notes
 }
 
-// deletedInUseNote is about a Terminating PersistentVolume whose claim was not deleted.
-func (v *volume) deletedInUseNote() string {
-	fate := "The data is erased with the PVC. To keep the data, run: " + hint.Command(remedy.Retain(v.pv.Name))
-	if retention.IsStandIn(v.pv) {
-		fate = retention.StandInWarning + "."
-	} else if guard.Retains(v.pv) {
-		fate = "The PersistentVolume disappears with the PVC, and Retain then keeps the data in the storage system."
+// lacksPV reports whether the claim names a PV that doesn't exist. It is false for nil.
+func (s *snapshot) lacksPV(claim *corev1.PersistentVolumeClaim) bool {
+	if claim == nil || claim.Spec.VolumeName == "" || s.volumeOf(claim) != nil {
+		return false
 	}
-	// The last step is no command to paste, because the PVC may have nothing to do with the rescue at hand.
-	return fmt.Sprintf("PersistentVolume %s of PVC %s is Terminating. %s. %s The command explain pv/%[1]s shows how to replace the PersistentVolume.",
-		v.pv.Name, v.claim, waits.NoAttach, fate)
+	return !s.hasPV(claim.Spec.VolumeName)
+}
+
+// deletedInUseNote returns the note about a Terminating PV whose claim was not deleted.
+func (v *volume) deletedInUseNote() string {
+	if v.repairHazard() != "" {
+		return v.copyWarning() + "."
+	}
+
+	var consequence string
+	switch {
+	case v.isVirtual():
+		consequence = retention.StandInWarning + "."
+	case guard.Retains(v.pv):
+		consequence = "The PersistentVolume disappears with the PVC, and Retain then keeps the data in the storage system."
+	default:
+		consequence = "The data is erased with the PVC. To keep the data, run: " + hint.Command(remedy.Retain(v.pv.Name))
+	}
+
+	// The last sentence has no command to paste, because the claim may have nothing to do with the
+	// rescue at hand.
+	return fmt.Sprintf("PersistentVolume %s of PVC %s is Terminating. %s. %s "+
+		"The command explain pv/%[1]s shows how to replace the PersistentVolume.",
+		v.pv.Name, v.claimKey, waits.NoAttach, consequence)
+}
+
+// nodeLossNote says that the volume's node is gone, and how to go on. It returns "" if the node
+// isn't gone, or if the deletion of the volume has begun anyway.
+func (v *volume) nodeLossNote() string {
+	if v.nodeLoss == "" || v.deletionBegun() {
+		return ""
+	}
+	return v.nodeLoss + ". " + undo.IfNodeReturns(v.pv) + "."
+}
+
+// sidecarNote warns that the volume's delete delay or Retain may not be honored. It returns "" if
+// there is no reason to doubt that.
+func (v *volume) sidecarNote() string {
+	switch {
+	case v.needsCopy():
+		return v.copyWarning() + "."
+	case v.driver.runsCSIProvisioner, v.driver.notCSI, guard.Retains(v.pv):
+		return ""
+	case v.driver.runsExternalProvisioner:
+		return "external-provisioner serves driver " + v.driver.name + ", and ignores delete delays."
+	default:
+		return "No Lease shows that csi-provisioner serves driver " + v.driver.name +
+			". external-provisioner would ignore delete delays."
+	}
 }

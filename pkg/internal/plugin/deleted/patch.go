@@ -2,7 +2,6 @@ package deleted
 
 import (
 	"encoding/json"
-	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
@@ -10,9 +9,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// mergePatch is a JSON merge patch of a PersistentVolume, in which nil removes a key.
+// This file builds the patches with which undelete retains and reserves a PV.
+
+// mergePatch is a JSON merge patch of a PV. A nil value in one of its maps removes that key.
 type mergePatch struct {
 	Metadata struct {
+		// ResourceVersion makes the write fail with a conflict if the PV has changed.
 		ResourceVersion string             `json:"resourceVersion,omitempty"`
 		Annotations     map[string]*string `json:"annotations,omitempty"`
 	} `json:"metadata"`
@@ -22,42 +24,60 @@ type mergePatch struct {
 	} `json:"spec,omitzero"`
 }
 
-// withReceipt returns a patch that writes the receipt to that version of the PersistentVolume, or to any version for "".
-func withReceipt(r receipt, version string) (patch mergePatch) {
-	text, _ := json.Marshal(r) // All its parts came from JSON or are strings.
-	patch.Metadata.ResourceVersion = version
+// anyVersion is the resourceVersion of an unconditional patch.
+const anyVersion = ""
+
+// withReceipt returns a patch that writes the receipt to the given version of the PV.
+func withReceipt(r receipt, resourceVersion string) mergePatch {
+	// This can't fail, because all parts of a receipt came from JSON or are strings.
+	text, _ := json.Marshal(r)
+
+	var patch mergePatch
+	patch.Metadata.ResourceVersion = resourceVersion
 	patch.Metadata.Annotations = map[string]*string{wellknown.AnnUndeleted: new(string(text))}
 	return patch
 }
 
-// reservePatch returns the write for the version that was judged. The deleter's mark is conditional too, so only one succeeds.
+// reservePatch returns the patch that reserves the volume for the plan's target. restart is stored
+// in the receipt, and may be nil.
+//
+// The patch applies only to the version of the PV on which the plan rests. The write with which the
+// sidecar marks the start of a deletion is conditional too, so only one of the two succeeds.
 func (p plan) reservePatch(restart *restartRecord) mergePatch {
 	patch := withReceipt(p.newReceipt(restart), p.pv.ResourceVersion)
-	maps.Copy(patch.Metadata.Annotations, map[string]*string{
-		// With this annotation, Kubernetes offers the volume to all claims if its own gets another one.
-		storagehelpers.AnnBoundByController: nil,
-		// Only an outdated mark gets here, which a repeat could not tell from a valid one.
-		wellknown.AnnDeletionBegun: nil,
-		// With an opt-out, the next reinstall would get the volume that the application had in the meantime.
-		wellknown.AnnRebind: nil, wellknown.AnnRebindCopiedFor: nil,
-	})
+
+	annotations := patch.Metadata.Annotations
+	// With this annotation, Kubernetes would offer the volume to all claims if the target got
+	// another volume.
+	annotations[storagehelpers.AnnBoundByController] = nil
+	// A valid mark has made the plan fail, so this one is outdated. A repeated run couldn't tell that.
+	annotations[wellknown.AnnDeletionBegun] = nil
+	// If this volume stayed opted out of rebinding, the next reinstall would get the volume that
+	// the application had in the meantime.
+	annotations[wellknown.AnnRebind] = nil
+	annotations[wellknown.AnnRebindCopiedFor] = nil
+
 	patch.Spec.ClaimRef = map[string]*string{"name": &p.target.Name, "uid": nil, "resourceVersion": nil}
-	if p.binds() { // Without its UID, a claim from saved YAML stays Lost.
-		patch.Spec.ClaimRef["uid"] = new(string(p.existing.UID))
+	if p.bindsClaim() {
+		// A claim that was created from saved YAML stays Lost unless the claimRef has its UID.
+		patch.Spec.ClaimRef["uid"] = new(string(p.existingClaim.UID))
 	}
 	return patch
 }
 
-// finishPatch records that the restart has ended, and removes the copy of the claim.
+// finishPatch returns the patch that records the end of the plan's restart, and removes the copy of
+// the claim from the receipt.
 func (p plan) finishPatch() mergePatch {
 	r := p.receipt()
-	r.Restart = new(*r.Restart)
-	r.Restart.Claim, r.Restart.Finished = nil, true
+	finished := *r.Restart
+	finished.Claim = nil
+	finished.Finished = true
+	r.Restart = &finished
 	return withReceipt(r, p.pv.ResourceVersion)
 }
 
-// retainPatch sets Retain on the version that was read. If that version is not Released and the write succeeds, no
-// provisioner can have begun to delete the volume.
+// retainPatch returns the patch that sets Retain on the version of the PV that was read. If that
+// version isn't Released and the write succeeds, no provisioner can have begun to delete the volume.
 func (v *volume) retainPatch() mergePatch {
 	var patch mergePatch
 	patch.Metadata.ResourceVersion = v.pv.ResourceVersion

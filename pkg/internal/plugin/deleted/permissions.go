@@ -8,27 +8,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// askAdministrator names no role: undelete needs to patch PersistentVolumes, which gives access to
-// the data of every tenant.
+// This file adds advice to the errors of requests that the user may not be allowed to send.
+
+// askAdministrator doesn't suggest asking for a role, because undelete needs to patch PVs, which
+// gives access to the data of every tenant.
 const askAdministrator = "keep the pods running, and ask an administrator to run undelete"
 
-// ifNotPermitted is conditional, because an admission policy refuses with the same status as RBAC.
+// ifNotPermitted says "if", because an admission policy refuses with the same status as RBAC.
 const ifNotPermitted = "If you lack the permission, " + askAdministrator
 
+// mayLackPermission reports whether the error is Forbidden for another reason than a quota.
 func mayLackPermission(err error) bool { return apierrors.IsForbidden(err) && !apierr.OverQuota(err) }
 
-// withAdministrator adds the way out to the error of a request that undelete was not allowed to send.
-func withAdministrator(err error) error {
+// withAdministratorHint adds advice to an error of undelete if the user may lack a permission.
+func withAdministratorHint(err error) error {
 	if mayLackPermission(err) {
 		return fmt.Errorf("%w. %s", err, ifNotPermitted)
 	}
 	return err
 }
 
-// withRole is withAdministrator for the commands that only read.
-func withRole(err error) error {
+// withRoleHint is like withAdministratorHint, but for the commands that only read. It also names
+// the role that those need.
+func withRoleHint(err error) error {
 	if mayLackPermission(err) {
-		return fmt.Errorf("%w; ask for the ClusterRole of explain-rights.yaml. If a PVC was deleted by accident, %s", err, askAdministrator)
+		return fmt.Errorf("%w; ask for the ClusterRole of explain-rights.yaml. If a PVC was deleted by accident, %s",
+			err, askAdministrator)
 	}
 	return err
 }

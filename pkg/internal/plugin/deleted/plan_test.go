@@ -22,15 +22,15 @@ func (w *world) describeDecision() string {
 	}
 	action, safe := "reserve", "safe"
 	switch {
-	case !p.writes:
+	case !p.needsWrite:
 		action = "leave"
-	case p.binds():
+	case p.bindsClaim():
 		action = "bind"
-	case p.creates():
+	case p.createsClaim():
 		action = "create"
 	}
-	if !p.safe.covers(noon) {
-		safe = "doubt: " + p.safe.doubt
+	if !p.safety.covers(noon) {
+		safe = "doubt: " + p.safety.doubt
 	}
 	return fmt.Sprintf("%s %s for %s, %s", action, p.pv.Name, p.target.Name, safe)
 }
@@ -52,7 +52,7 @@ func TestDecisions(t *testing.T) {
 	tooLate := onVolume(wellknown.AnnUndeleted, `{"from":"data"}`)
 	marked, temporary := onVolume(wellknown.AnnDeletionBegun, "gone"), onVolume(wellknown.AnnTemporary, "gone")
 	young := func(w *world) { w.pv.CreationTimestamp.Time = noon.Add(-2 * time.Hour) }
-	missing := inNamespace(namespaceFacts{missing: true})
+	missing := inNamespace(namespaceFacts{isMissing: true})
 	for name, tc := range map[string]struct {
 		changes []change
 		want    string

@@ -125,12 +125,12 @@ func (a *accident) run(maxSteps int) (last step, ended bool) {
 			return last, true
 		}
 		if last.action == deleteClaim || last.action == deletePods {
-			a.checkDeletion(r, last, l.order.rehearsed)
+			a.checkDeletion(r, last, l.input.dryRunsPassed)
 		}
 		if left == 1 && len(last.pods) > 1 { // The run is interrupted in the middle of this step.
 			last.pods = last.pods[:1]
 		}
-		if err := l.take(a.t.Context(), r, &last); !isOutdated(err) {
+		if err := l.takeStep(a.t.Context(), r, &last); !isOutdated(err) {
 			a.check(err)
 		}
 		for a.random.IntN(3) > 0 && a.moveAtRandom() {

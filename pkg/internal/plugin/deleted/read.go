@@ -23,67 +23,44 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 )
 
-// snapshot is all that the commands read.
-type snapshot struct {
-	inventory *locate.Inventory
-	now       time.Time
-	// caller has the flags of the command. They stand in for those of a sidecar that cannot be seen.
-	caller *options.Options
-	// namespace is that of the claims; "" for all. The PersistentVolumes are always those of the whole cluster.
-	namespace      string
-	claims         map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	pvs            []*corev1.PersistentVolume
-	attachments    map[string][]*storagev1.VolumeAttachment // by PersistentVolume
-	attachmentsErr error
-	namespaces     map[string]namespaceFacts
-	// nodes is nil if they cannot be read, or if no volume depends on them.
-	nodes undo.NodeCheck
-	// apps are by namespace. Only undelete reads them.
-	apps map[string]workloads
-	// reverted has the PersistentVolumes on which the API server has not kept the Retain of undelete.
-	reverted sets.Set[string]
+// This file reads a snapshot from the API server.
 
-	// The method index sets these. byClaim has the volumes of the namespace by the name in their claimRef.
-	byClaim map[types.NamespacedName][]*volume
-	drivers map[string]*driver
+// pvLister returns all PVs of the cluster.
+type pvLister func(context.Context, *connection) ([]*corev1.PersistentVolume, error)
+
+// read returns a snapshot for the claims of the namespace ("" for all). It fails if the claims, PVs
+// or StorageClasses can't be listed. All other objects are optional.
+func read(ctx context.Context, c *connection, callerOptions *options.Options, namespace string) (*snapshot, error) {
+	return readWith(ctx, c, callerOptions, namespace, listPVs)
 }
 
-// namespaceFacts are what decides whether a namespace is the one in which a volume was created.
-type namespaceFacts struct {
-	created, deleted time.Time
-	// missing is also set for one that is being deleted.
-	missing bool
-	err     error
-}
-
-// read lists each kind of object, all at the same time. It needs claims, PersistentVolumes and StorageClasses.
-func read(ctx context.Context, c *connection, caller *options.Options, namespace string) (*snapshot, error) {
-	return readWith(ctx, c, caller, namespace, listPVs)
-}
-
-// readWith is like read, but gets the PersistentVolumes from pvs.
+// readWith is like read, but gets the PVs from the given function.
 func readWith(
-	ctx context.Context, c *connection, caller *options.Options, namespace string,
-	pvs func(context.Context, *connection) ([]*corev1.PersistentVolume, error),
+	ctx context.Context, c *connection, callerOptions *options.Options, namespace string, getPVs pvLister,
 ) (*snapshot, error) {
-	s := &snapshot{caller: caller, namespace: namespace, attachments: map[string][]*storagev1.VolumeAttachment{}, apps: map[string]workloads{}}
+	s := &snapshot{
+		callerOptions:        callerOptions,
+		namespace:            namespace,
+		attachments:          map[string][]*storagev1.VolumeAttachment{},
+		workloadsByNamespace: map[string]workloads{},
+	}
+
 	var pvsErr, claimsErr error
 	var reading sync.WaitGroup
-	reading.Go(func() {
-		// A flag of the command must not win over the sidecar's: it would promise a delay that nobody keeps.
-		noFlags := options.New(options.Environment{})
-		s.inventory = locate.Survey{Client: c.Interface, Caller: noFlags, Fallback: caller.LeaseNamespace(), SkipRights: true}.Read(ctx)
-	})
-	reading.Go(func() { s.pvs, pvsErr = pvs(ctx, c) })
+	reading.Go(func() { s.readInventory(ctx, c) })
+	reading.Go(func() { s.pvs, pvsErr = getPVs(ctx, c) })
 	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
 	reading.Go(func() { s.attachmentsErr = s.readAttachments(ctx, c) })
 	reading.Wait()
+
+	// The lists were read at the same time, so the claims can be older than the PVs.
 	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
 		claimsErr = s.readClaims(ctx, c)
 	}
 	if err := cmp.Or(context.Cause(ctx), pvsErr, claimsErr, s.inventory.ClassesErr); err != nil {
 		return nil, err
 	}
+
 	s.readNodes(ctx, c)
 	s.now = c.now()
 	s.readNamespaces(ctx, c)
@@ -91,34 +68,56 @@ func readWith(
 	return s, nil
 }
 
-func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, error) {
-	return locate.All[corev1.PersistentVolume](ctx, locate.Query{Resource: "persistentvolumes"}, c.CoreV1().PersistentVolumes().List)
+// readInventory reads the StorageClasses, and looks for the sidecars.
+func (s *snapshot) readInventory(ctx context.Context, c *connection) {
+	// A flag of the command must not override the sidecar's flag, because the command could then
+	// promise a delete delay that nobody enforces.
+	noFlags := options.New(options.Environment{})
+	survey := locate.Survey{
+		Client:     c.Interface,
+		Caller:     noFlags,
+		Fallback:   s.callerOptions.LeaseNamespace(),
+		SkipRights: true,
+	}
+	s.inventory = survey.Read(ctx)
 }
 
-// readPV returns nil if the PersistentVolume doesn't exist. It sends a list, which needs no permission beyond those of read.
+func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, error) {
+	list := c.CoreV1().PersistentVolumes().List
+	return locate.All[corev1.PersistentVolume](ctx, locate.Query{Resource: "persistentvolumes"}, list)
+}
+
+// readPV returns the PV, or nil if it doesn't exist. It sends a list instead of a get, so that it
+// needs no more permissions than read.
 func readPV(ctx context.Context, c *connection, name string) (*corev1.PersistentVolume, error) {
-	found, err := locate.All[corev1.PersistentVolume](ctx, locate.Named("persistentvolumes", name), c.CoreV1().PersistentVolumes().List)
-	return cmp.Or(found...), err
+	list := c.CoreV1().PersistentVolumes().List
+	found, err := locate.All[corev1.PersistentVolume](ctx, locate.Named("persistentvolumes", name), list)
+	return firstOrNil(found), err
 }
 
 func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
 	s.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
+	store := func(claim *corev1.PersistentVolumeClaim) { s.claims[keyOf(claim)] = claim }
 	list := c.CoreV1().PersistentVolumeClaims(s.namespace).List
-	return locate.Each(ctx, locate.Query{Resource: "persistentvolumeclaims"}, list, func(claim *corev1.PersistentVolumeClaim) {
-		s.claims[keyOf(claim)] = claim
-	})
+	return locate.Each(ctx, locate.Query{Resource: "persistentvolumeclaims"}, list, store)
 }
 
 func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
-	return locate.Each(ctx, locate.Query{Resource: "volumeattachments"}, c.StorageV1().VolumeAttachments().List, func(a *storagev1.VolumeAttachment) {
-		name := ptr.Deref(a.Spec.Source.PersistentVolumeName, "")
-		s.attachments[name] = append(s.attachments[name], a)
-	})
+	store := func(attachment *storagev1.VolumeAttachment) {
+		pvName := ptr.Deref(attachment.Spec.Source.PersistentVolumeName, "")
+		s.attachments[pvName] = append(s.attachments[pvName], attachment)
+	}
+	list := c.StorageV1().VolumeAttachments().List
+	return locate.Each(ctx, locate.Query{Resource: "volumeattachments"}, list, store)
 }
 
-// readNodes lists the nodes if a volume may be local to one. An error doesn't hold up a rescue.
+// readNodes lists the nodes if a volume may be local to one. It ignores an error, which must not
+// hold up a rescue.
 func (s *snapshot) readNodes(ctx context.Context, c *connection) {
-	if !slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return s.covers(pv) && undo.MayBeLocal(pv) }) {
+	needsNodes := slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool {
+		return s.covers(pv) && undo.MayBeLocal(pv)
+	})
+	if !needsNodes {
 		return
 	}
 	if nodes, err := follow.New(ctx, c, s.namespace).Nodes(); err == nil {
@@ -126,31 +125,17 @@ func (s *snapshot) readNodes(ctx context.Context, c *connection) {
 	}
 }
 
-// contradictsClaims reports whether the claim of pv may have been created or removed after the claims were listed.
+// contradictsClaims reports whether the PV's phase disagrees with the listed claims. Its claim may
+// then have been created or removed after they were listed.
 func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
-	return s.covers(pv) && showsRelease(pv) != (stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released)
-}
-
-// covers reports whether the snapshot has the claim of pv, if that exists.
-func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
-	return pv.Spec.ClaimRef != nil && (s.namespace == "" || s.namespace == pv.Spec.ClaimRef.Namespace)
-}
-
-// factsOf returns the facts about a namespace, which is nil if it doesn't exist.
-func (s *snapshot) factsOf(namespace *corev1.Namespace) namespaceFacts {
-	if namespace != nil && namespace.DeletionTimestamp == nil {
-		return namespaceFacts{created: namespace.CreationTimestamp.Time}
+	if !s.covers(pv) {
+		return false
 	}
-
-	// The next namespace with the name of a missing one is newer than all volumes.
-	facts := namespaceFacts{missing: true, created: s.now.Add(time.Second)}
-	if namespace != nil {
-		facts.deleted = namespace.DeletionTimestamp.Time
-	}
-	return facts
+	claimsShowRelease := stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released
+	return showsRelease(pv) != claimsShowRelease
 }
 
-// readNamespaces reads the namespaces of the volumes. If it cannot list them, it reads them one by one.
+// readNamespaces reads the namespaces in which the volumes have their claims.
 func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 	wanted := sets.New[string]()
 	for _, pv := range s.pvs {
@@ -158,42 +143,78 @@ func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 			wanted.Insert(pv.Spec.ClaimRef.Namespace)
 		}
 	}
-	names, namespaces := wanted.UnsortedList(), c.CoreV1().Namespaces()
+	names := wanted.UnsortedList()
+
+	// A namespace counts as missing until it is found.
 	s.namespaces = map[string]namespaceFacts{}
 	for _, name := range names {
-		s.namespaces[name] = s.factsOf(nil)
+		s.namespaces[name] = s.namespaceFactsOf(nil)
 	}
-	note := func(namespace *corev1.Namespace) { s.namespaces[namespace.Name] = s.factsOf(namespace) }
+
 	if len(names) > 1 {
-		if err := locate.Each(ctx, locate.Query{Resource: "namespaces"}, namespaces.List, note); err == nil {
+		list := c.CoreV1().Namespaces().List
+		err := locate.Each(ctx, locate.Query{Resource: "namespaces"}, list, s.storeNamespace)
+		if err == nil {
 			return
 		}
 	}
+	// There is only one namespace, or the namespaces can't be listed.
+	s.getNamespaces(ctx, c, names)
+}
+
+// getNamespaces reads each namespace with a request of its own.
+func (s *snapshot) getNamespaces(ctx context.Context, c *connection, names []string) {
+	client := c.CoreV1().Namespaces()
 	var mu sync.Mutex
-	c.together(ctx, len(names), func(i int) {
-		namespace, err := namespaces.Get(ctx, names[i], metav1.GetOptions{})
+	c.inParallel(ctx, len(names), func(i int) {
+		namespace, err := client.Get(ctx, names[i], metav1.GetOptions{})
+
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
-			note(namespace)
+			s.storeNamespace(namespace)
 		} else if !apierrors.IsNotFound(err) {
 			s.namespaces[names[i]] = namespaceFacts{err: err}
 		}
 	})
 }
 
+func (s *snapshot) storeNamespace(namespace *corev1.Namespace) {
+	s.namespaces[namespace.Name] = s.namespaceFactsOf(namespace)
+}
+
+// namespaceFactsOf returns the facts about a namespace. Pass nil for one that doesn't exist.
+func (s *snapshot) namespaceFactsOf(namespace *corev1.Namespace) namespaceFacts {
+	if namespace != nil && namespace.DeletionTimestamp == nil {
+		return namespaceFacts{created: namespace.CreationTimestamp.Time}
+	}
+
+	// The next namespace with this name will be newer than all volumes.
+	facts := namespaceFacts{isMissing: true, created: s.now.Add(time.Second)}
+	if namespace != nil {
+		facts.deleted = namespace.DeletionTimestamp.Time
+	}
+	return facts
+}
+
 // readWorkloads lists the pods and StatefulSets of the namespace, unless the snapshot has them.
 func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace string) {
-	if _, done := s.apps[namespace]; done {
+	if _, found := s.workloadsByNamespace[namespace]; found {
 		return
 	}
+
 	var w workloads
-	c.together(ctx, 2, func(i int) {
-		if i == 0 {
-			w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, c.CoreV1().Pods(namespace).List)
-		} else {
-			w.sets, w.setsErr = locate.All[appsv1.StatefulSet](ctx, locate.Query{Resource: "statefulsets"}, c.AppsV1().StatefulSets(namespace).List)
-		}
-	})
-	s.apps[namespace] = w
+	readPods := func() {
+		list := c.CoreV1().Pods(namespace).List
+		w.pods, w.podsErr = locate.All[corev1.Pod](ctx, locate.Query{Resource: "pods"}, list)
+	}
+	readStatefulSets := func() {
+		list := c.AppsV1().StatefulSets(namespace).List
+		everySet := locate.Query{Resource: "statefulsets"}
+		w.statefulSets, w.statefulSetsErr = locate.All[appsv1.StatefulSet](ctx, everySet, list)
+	}
+	reads := []func(){readPods, readStatefulSets}
+	c.inParallel(ctx, len(reads), func(i int) { reads[i]() })
+
+	s.workloadsByNamespace[namespace] = w
 }

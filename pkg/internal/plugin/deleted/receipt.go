@@ -11,13 +11,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// receipt is the value of wellknown.AnnUndeleted, which later releases read. A reservation erases the time of the
-// release, and --as-claim the name of the claim, so a repeated command could not find either.
+// receipt is what undelete records on a PV, as JSON in the annotation wellknown.AnnUndeleted. A
+// reservation erases the time of the release, and --as-claim erases the name of the deleted claim,
+// so a repeated run couldn't find either without it. Later releases read this format too.
 type receipt struct {
-	// From is the name of the deleted claim. To is the name of the claim that the command has bound or created; "" for none.
+	// From is the name of the deleted claim. It is "" only in the zero receipt.
 	From string `json:"from"`
-	To   string `json:"to,omitempty"`
-	// SafeUntil is safety.until as it was before the write.
+	// To is the name of the claim that the command has bound or created, or "".
+	To string `json:"to,omitempty"`
+	// SafeUntil is the time before which no deletion could have begun, as known before the write.
 	SafeUntil time.Time `json:"safeUntil,omitzero"`
 	// Restart is nil unless --restart has reserved the volume.
 	Restart *restartRecord `json:"restart,omitempty"`
@@ -25,25 +27,38 @@ type receipt struct {
 
 // restartRecord lets another run finish a restart, or see that it is finished.
 type restartRecord struct {
+	// VolumeUID is the UID of the PV on which the record was written.
 	VolumeUID types.UID `json:"volumeUID"`
-	// ClaimUID is that of the claim that is replaced, and Interim the name of its volume if that was another one.
+	// ClaimUID is the UID of the claim that the restart replaces.
 	ClaimUID types.UID `json:"claimUID"`
-	Interim  string    `json:"interim,omitempty"`
-	// Claim is nil if a StatefulSet recreates the claim, and once the restart is finished.
-	Claim    *savedClaim `json:"claim,omitempty"`
-	Finished bool        `json:"finished,omitempty"`
+	// Interim names the volume of that claim, if it was recreated with another volume.
+	Interim string `json:"interim,omitempty"`
+	// Claim is the copy from which the restart creates the new claim. It is nil if a StatefulSet
+	// creates that claim, and once the restart is finished.
+	Claim *savedClaim `json:"claim,omitempty"`
+	// Finished reports that the new claim was Bound to the volume.
+	Finished bool `json:"finished,omitempty"`
 }
 
-// receiptOf returns what the command has left on the PersistentVolume. It is zero if the volume has got another name since.
-func receiptOf(pv *corev1.PersistentVolume) (r receipt) {
+// receiptOf returns the receipt on a PV that has a claimRef. It returns the zero receipt if there
+// is no valid one, or if the claimRef has got another name since it was written.
+func receiptOf(pv *corev1.PersistentVolume) receipt {
 	text := pv.Annotations[wellknown.AnnUndeleted]
-	if text == "" || json.Unmarshal([]byte(text), &r) != nil || cmp.Or(r.To, r.From) != pv.Spec.ClaimRef.Name {
+	if text == "" {
+		return receipt{}
+	}
+
+	var r receipt
+	if err := json.Unmarshal([]byte(text), &r); err != nil {
+		return receipt{}
+	}
+	if cmp.Or(r.To, r.From) != pv.Spec.ClaimRef.Name {
 		return receipt{}
 	}
 	return r
 }
 
-// receipt is like lastReceipt, but also zero if the claim has been deleted again.
+// receipt returns lastReceipt, or the zero receipt if the volume's claim has been deleted again.
 func (v *volume) receipt() receipt {
 	if v.state == released || v.state == terminating {
 		return receipt{}
@@ -53,14 +68,14 @@ func (v *volume) receipt() receipt {
 
 // formerName returns the name of the claim that had the volume before --as-claim renamed it, or "".
 func (v *volume) formerName() string {
-	if from := v.lastReceipt.From; from != v.claim.Name {
+	if from := v.lastReceipt.From; from != v.claimKey.Name {
 		return from
 	}
 	return ""
 }
 
-// lastRestart returns the restart in the receipt, or nil. A cluster that was restored from a backup has the same receipt
-// on another object, and there it doesn't count.
+// lastRestart returns the restart in the receipt, or nil. In a cluster that was restored from a
+// backup, the same receipt is on a PV with another UID, and there the restart doesn't count.
 func (v *volume) lastRestart() *restartRecord {
 	if record := v.receipt().Restart; record != nil && record.VolumeUID == v.pv.UID {
 		return record
@@ -71,15 +86,22 @@ func (v *volume) lastRestart() *restartRecord {
 // isRescued reports whether undelete has brought the volume back into use.
 func (v *volume) isRescued() bool { return v.state == inUse && v.receipt().From != "" }
 
-// newReceipt returns the value of wellknown.AnnUndeleted after the write.
+// newReceipt returns the receipt that the plan's reservation writes. restart may be nil.
 func (p plan) newReceipt(restart *restartRecord) receipt {
-	// A volume keeps the name that it had before --as-claim, so that it can still be found by that name.
-	r := receipt{From: cmp.Or(p.formerName(), p.claim.Name), SafeUntil: p.safe.until, Restart: restart}
-	if p.target != p.claim { // A repeated run looks for the name that was requested.
-		r.From = cmp.Or(p.request.Claim, r.From)
+	r := receipt{
+		// A renamed volume keeps its name from before --as-claim, so that this name still finds it.
+		From:      cmp.Or(p.formerName(), p.claimKey.Name),
+		SafeUntil: p.safety.until,
+		Restart:   restart,
 	}
+	if p.target != p.claimKey && p.request.Claim != "" {
+		// A repeated run looks for the name that was requested.
+		r.From = p.request.Claim
+	}
+
 	finishesEarlierRun := p.receipt().To == p.target.Name
-	if p.binds() || p.creates() || finishesEarlierRun || r.From != p.target.Name {
+	isRenamed := r.From != p.target.Name
+	if p.bindsClaim() || p.createsClaim() || finishesEarlierRun || isRenamed {
 		r.To = p.target.Name
 	}
 	return r

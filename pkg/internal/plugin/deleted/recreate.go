@@ -1,132 +1,120 @@
 package deleted
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
+// A deletion can't be withdrawn, so undelete replaces a Terminating PV with a new PV for the same
+// volume. This file prepares and performs that replacement, and successor.go builds the new PV.
+
 const (
-	// swapPatience is how long the command tries to create a PersistentVolume that it may have removed, whatever --wait says.
-	swapPatience = time.Minute
-	// swapAttempt limits one attempt, so that a request that hangs does not use up that time.
-	swapAttempt = 10 * time.Second
+	// swapTimeout is how long the command tries to create a PV that it may have removed, whatever
+	// --wait says.
+	swapTimeout = time.Minute
+	// swapAttemptTimeout limits one attempt, so that a request that hangs doesn't use up swapTimeout.
+	swapAttemptTimeout = 10 * time.Second
 )
 
 var (
-	// errNotRecreated means that the PersistentVolume is still Terminating, and errLeftMissing that it may be gone.
+	// errNotRecreated means that the PV is still Terminating.
 	errNotRecreated = errors.New("the PersistentVolume is being deleted too, and was not recreated")
-	errLeftMissing  = errors.New("the PersistentVolume may be missing, because it could not be created again")
-	errOldOneStays  = errors.New("the old PersistentVolume keeps changing")
-	// errNameTaken means that the old PersistentVolume is gone, and that another one is in the way.
+	// errLeftMissing means that the old PV may be gone, and that the new one wasn't created.
+	errLeftMissing = errors.New("the PersistentVolume may be missing, because it could not be created again")
+	// errOldPVChanged means that another attempt is needed.
+	errOldPVChanged = errors.New("the old PersistentVolume keeps changing")
+	// errNameTaken means that the old PV is gone, and that another PV is in the way.
 	errNameTaken = errors.New("another PersistentVolume has taken the name of the deleted one")
 )
 
-// protect sets Retain on all endangered volumes of the requests, and then recreates their Terminating PersistentVolumes.
-// It returns, by request, why one of those is not saved.
-func (u *undeleter) protect(ctx context.Context, requests []request, conflicts map[request]error) map[request]error {
-	// Such a PersistentVolume can disappear at any moment, so this copy outlives the snapshot in which it was seen.
-	vanishing, requestOf := map[string]*volume{}, map[string]request{}
-	remember := func(r request) {
-		for _, v := range slices.DeleteFunc(filter(u.related(r), r.recreates), (*volume).mustStayUnchanged) {
-			vanishing[v.pv.Name], requestOf[v.pv.Name] = v, r
-		}
-	}
-	for _, r := range requests {
-		remember(r)
-	}
-	for _, r := range requests {
-		_ = u.retry(ctx, func() error { // attempt tries again, and reports the error.
-			remember(r)
-			return u.retain(ctx, r)
-		})
-	}
-	failures := map[request]error{}
-	for _, name := range slices.Sorted(maps.Keys(vanishing)) {
-		v := vanishing[name]
-		r := requestOf[name]
-		isRefusedRepair := r.repairs(v) && conflicts[r] != nil
-		if guard.Retains(v.pv) && failures[r] == nil && !isRefusedRepair {
-			failures[r] = u.recreate(ctx, v, r)
-		}
-	}
-	if len(vanishing) == 0 || u.dryRun != dryRunNone {
-		return failures
-	}
-
-	if err := u.readAgain(ctx); err != nil {
-		for _, r := range requestOf {
-			failures[r] = cmp.Or(failures[r], fmt.Errorf("%w. Run the command again", err))
-		}
-	}
-	return failures
-}
-
-// recreate replaces the Terminating PersistentVolume with one of the same name. Under another name, the old one would stay
-// Terminating, and a later deletion would leak the volume.
+// recreate replaces the Terminating PV with a PV of the same name. With another name, the old PV
+// would stay Terminating, and a later deletion would leak the volume.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
-	v.pv = withPendingExpansion(v.pv, v.boundTo)
+	v.pv = withPendingExpansion(v.pv, v.boundClaim)
 	if u.dryRun == dryRunNone {
 		u.printManifest(v.pv)
 	}
-	err := u.checkRecreatable(v, r)
-	if u.leftMissing && r.PV != "" {
-		err = errors.New("another one could not be created again")
-	}
-	if err == nil && u.dryRun != dryRunClient {
-		// The name is checked last, so AlreadyExists means that all else has passed.
-		if err = u.createVolume(ctx, v.pv, dryRunServer); apierrors.IsAlreadyExists(err) {
-			err = nil
-		} else if err != nil {
-			err = fmt.Errorf("a dry run of its creation failed: %w", withAdministrator(err))
-		}
-	}
-	switch {
-	case err != nil:
+	if err := u.checkBeforeSwap(ctx, v, r); err != nil {
 		return fmt.Errorf("%w: %w", errNotRecreated, err)
-	case u.dryRun != dryRunNone: // The rest of the dry run describes what follows a real one.
+	}
+
+	if u.dryRun != dryRunNone {
+		// The rest of the dry run goes on as if the PV had been recreated.
 		v.pv = v.pv.DeepCopy()
 		v.pv.DeletionTimestamp = nil
 		v.pv.Annotations = successorOf(v.pv).Annotations
-	default:
-		release := u.holdSignals(ctx)
-		defer release()
-		if err := u.swap(ctx, v); err != nil {
-			u.progress(fmt.Sprintf("pv/%s: %v", v.pv.Name, err)) // A signal that was held back ends the command before its report.
-			return err
-		}
-		u.progress("pv/" + v.pv.Name + " recreated")
+		u.recreated.Insert(v.pv.Name)
+		return nil
 	}
+
+	// A signal that was held back ends the command before its report, so the outcome is printed here.
+	release := u.holdSignals(ctx)
+	defer release()
+	if err := u.swap(ctx, v); err != nil {
+		u.progress(fmt.Sprintf("pv/%s: %v", v.pv.Name, err))
+		return err
+	}
+	u.progress("pv/" + v.pv.Name + " recreated")
 	u.recreated.Insert(v.pv.Name)
 	return nil
 }
 
-// printManifest prints the way back after a kill. It is stored nowhere, because a tenant could forge a copy on the PVC.
+// printManifest prints the new PV, so that the user can create it if the command is killed. The
+// manifest is stored nowhere, because a tenant could forge a copy on the claim.
 func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
-	manifest, _ := json.Marshal(successorOf(old)) // It came from the API server.
-	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to " + remedy.CreateVolume() + ".")
+	// This can't fail, because the PV came from the API server.
+	manifest, _ := json.Marshal(successorOf(old))
+	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to " +
+		remedy.CreateVolume() + ".")
 	u.progress(string(manifest))
 }
 
-// swap removes the finalizers of the PersistentVolume, and creates its successor. Nothing ends it early, because the
-// PersistentVolume is missing between those two writes.
+// checkBeforeSwap returns an error if the old PV must not be removed, or if the new PV probably
+// couldn't be created.
+func (u *undeleter) checkBeforeSwap(ctx context.Context, v *volume, r request) error {
+	// Once a PV is left missing, no other PV that was named as pv/NAME is removed.
+	if u.hasLeftPVMissing && r.PV != "" {
+		return errors.New("another one could not be created again")
+	}
+	if err := u.checkRecreatable(v, r); err != nil {
+		return err
+	}
+	if u.dryRun == dryRunClient {
+		return nil
+	}
+
+	// The API server checks the name last, so AlreadyExists means that all other checks have passed.
+	err := u.createSuccessor(ctx, v.pv, dryRunServer)
+	if err != nil && !apierrors.IsAlreadyExists(err) {
+		return fmt.Errorf("a dry run of its creation failed: %w", withAdministratorHint(err))
+	}
+	return nil
+}
+
+// createSuccessor creates the PV that takes the place of the old one.
+func (u *undeleter) createSuccessor(ctx context.Context, old *corev1.PersistentVolume, mode dryRun) error {
+	opts := metav1.CreateOptions{FieldManager: fieldManager, DryRun: mode.option()}
+	_, err := u.client.CoreV1().PersistentVolumes().Create(ctx, successorOf(old), opts)
+	return err
+}
+
+// swap removes the finalizers of the PV, and creates its successor. It ignores the cancellation of
+// ctx, because the PV is missing between those two writes.
 func (u *undeleter) swap(ctx context.Context, v *volume) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), swapPatience)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), swapTimeout)
 	defer cancel()
-	s := swapping{undeleter: u, old: v.pv, boundTo: v.boundTo}
+
+	s := pvSwap{undeleter: u, old: v.pv, boundClaim: v.boundClaim}
 	for round := 0; ; round++ {
 		err := s.attempt(ctx)
 		if err == nil {
@@ -136,94 +124,87 @@ func (u *undeleter) swap(ctx context.Context, v *volume) error {
 		if errors.Is(err, errNotRecreated) || errors.Is(err, errNameTaken) {
 			return err
 		}
-		if pause(ctx, round); ctx.Err() != nil {
-			u.leftMissing = true
+
+		pause(ctx, round)
+		if ctx.Err() != nil {
+			u.hasLeftPVMissing = true
 			return fmt.Errorf("%w: %w. If it is, create it from the printed manifest", errLeftMissing, err)
 		}
 	}
 }
 
-// swapping is the progress of swap.
-type swapping struct {
+// pvSwap is the state that the attempts of one swap share.
+type pvSwap struct {
 	undeleter *undeleter
-	// old is the latest version that has been checked.
+	// old is the latest version of the Terminating PV that has passed checkRemovable.
 	old *corev1.PersistentVolume
-	// boundTo is nil unless this is a repair.
-	boundTo *corev1.PersistentVolumeClaim
-	// mayBeGone reports that a removal of the finalizers may have arrived.
+	// boundClaim is nil unless the PV is recreated under a claim that wasn't deleted.
+	boundClaim *corev1.PersistentVolumeClaim
+	// mayBeGone reports that a request to remove the finalizers may have taken effect.
 	mayBeGone bool
 }
 
-func (s *swapping) attempt(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, swapAttempt)
+// attempt tries the swap once. Errors other than errNotRecreated and errNameTaken are worth a retry.
+func (s *pvSwap) attempt(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, swapAttemptTimeout)
 	defer cancel()
-	u := s.undeleter
+
 	patch := fmt.Appendf(nil, `{"metadata":{"resourceVersion":%q,"finalizers":null}}`, s.old.ResourceVersion)
-	_, err := u.client.CoreV1().PersistentVolumes().Patch(ctx, s.old.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-	if isLasting(err) && !s.mayBeGone {
-		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, withAdministrator(err))
+	_, err := s.undeleter.patchPV(ctx, s.old.Name, patch)
+	if isPermanent(err) && !s.mayBeGone {
+		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, withAdministratorHint(err))
 	}
-	// After any response but a conflict, the old one may be gone, and the create finds that out.
-	if !apierrors.IsConflict(err) {
-		s.mayBeGone = true
-		if err := u.createVolume(ctx, s.old, dryRunNone); !apierrors.IsAlreadyExists(err) {
-			return err
-		}
+	if apierrors.IsConflict(err) {
+		return s.inspectCurrentPV(ctx)
 	}
-	live, err := readPV(ctx, u.client, s.old.Name)
+
+	// After any other response, even an error, the old PV may be gone. The create finds that out.
+	s.mayBeGone = true
+	err = s.undeleter.createSuccessor(ctx, s.old, dryRunNone)
+	if apierrors.IsAlreadyExists(err) {
+		return s.inspectCurrentPV(ctx)
+	}
+	return err
+}
+
+// inspectCurrentPV reads the PV that was in the way of an attempt. It adopts a new PV, and prepares
+// the next attempt if the old PV is still there.
+func (s *pvSwap) inspectCurrentPV(ctx context.Context) error {
+	current, err := readPV(ctx, s.undeleter.client, s.old.Name)
 	switch {
 	case err != nil:
 		return err
-	case live == nil:
-		return errOldOneStays
-	case live.UID != s.old.UID:
-		return s.adopt(ctx, live)
+	case current == nil:
+		// The PV has just disappeared, so the next attempt can create the successor.
+		return errOldPVChanged
+	case current.UID != s.old.UID:
+		return s.adopt(ctx, current)
 	}
-	if err := checkRemovable(live); err != nil {
+
+	if err := checkRemovable(current); err != nil {
 		return fmt.Errorf("%w: %w", errNotRecreated, err)
 	}
-	s.old = withPendingExpansion(live, s.boundTo)
-	return errOldOneStays
+	s.old = withPendingExpansion(current, s.boundClaim)
+	return errOldPVChanged
 }
 
-// restoreManagers gives the successor the managedFields of the old PersistentVolume. The data is
-// safe without them, so a failure is only reported.
-func (s *swapping) restoreManagers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, swapAttempt)
-	defer cancel()
-	u := s.undeleter
-	for round := 0; ; round++ { // The binder writes the new PersistentVolume at the same time.
-		live, err := readPV(ctx, u.client, s.old.Name)
-		if live != nil && lacksManagers(live, s.old.ManagedFields) {
-			patch := managersPatch(live, s.old.ManagedFields)
-			_, err = u.client.CoreV1().PersistentVolumes().Patch(ctx, live.Name, types.MergePatchType, patch, metav1.PatchOptions{})
-		}
-		if err == nil {
-			return
-		}
-		if pause(ctx, round); isLasting(err) || ctx.Err() != nil {
-			u.progress(fmt.Sprintf("pv/%s did not get its managedFields back, so a server-side apply may conflict: %v", s.old.Name, err))
-			return
-		}
-	}
-}
-
-// adopt makes a successor of the PersistentVolume that has taken the name. That may come from
-// another run, or from an attempt whose response was lost. But it may also come from a GitOps tool,
-// or from local-static-provisioner, which would wipe the disk when the pod stops.
-func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume) error {
-	if !isSameVolume(s.old, newcomer) {
+// adopt turns a new PV that has taken the name into the successor. Such a PV may come from another
+// run, or from an attempt whose response was lost. But it may also come from a GitOps tool, or from
+// local-static-provisioner, which would wipe the disk when the pod stops.
+func (s *pvSwap) adopt(ctx context.Context, newPV *corev1.PersistentVolume) error {
+	if !isSameVolume(s.old, newPV) {
 		return fmt.Errorf("%w, and refers to a different volume", errNameTaken)
 	}
 
-	if s.boundTo != nil && guard.ClaimOf(newcomer) == keyOf(s.boundTo) && newcomer.Spec.ClaimRef.UID == "" {
-		newcomer.Spec.ClaimRef = nil // It gets the old claimRef, because without the UID the PVC would stay Lost.
+	namesBoundClaim := s.boundClaim != nil && guard.ClaimOf(newPV) == keyOf(s.boundClaim)
+	if namesBoundClaim && newPV.Spec.ClaimRef.UID == "" {
+		// Without the UID, the claim would stay Lost. This makes adoptionPatch write the old claimRef.
+		newPV.Spec.ClaimRef = nil
 	}
-	if patch := adoptionPatch(s.old, newcomer); patch != nil {
-		pvs := s.undeleter.client.CoreV1().PersistentVolumes()
-		stored, err := pvs.Patch(ctx, newcomer.Name, types.MergePatchType, patch, metav1.PatchOptions{})
+	if patch := adoptionPatch(s.old, newPV); patch != nil {
+		stored, err := s.undeleter.patchPV(ctx, newPV.Name, patch)
 		switch {
-		case isLasting(err):
+		case isPermanent(err):
 			return fmt.Errorf("%w, and could not be protected: %w", errNameTaken, err)
 		case err != nil:
 			return err
@@ -232,14 +213,35 @@ func (s *swapping) adopt(ctx context.Context, newcomer *corev1.PersistentVolume)
 		}
 	}
 
-	if claim := guard.ClaimOf(newcomer); newcomer.Spec.ClaimRef != nil && claim != guard.ClaimOf(s.old) {
-		return fmt.Errorf("%w. It has Retain, but belongs to PVC %s, whose pods can read and overwrite the data", errNameTaken, claim)
+	if claim := guard.ClaimOf(newPV); newPV.Spec.ClaimRef != nil && claim != guard.ClaimOf(s.old) {
+		return fmt.Errorf("%w. It has Retain, but belongs to PVC %s, whose pods can read and overwrite the data",
+			errNameTaken, claim)
 	}
 	return nil
 }
 
-func (u *undeleter) createVolume(ctx context.Context, old *corev1.PersistentVolume, d dryRun) error {
-	options := metav1.CreateOptions{FieldManager: fieldManager, DryRun: d.option()}
-	_, err := u.client.CoreV1().PersistentVolumes().Create(ctx, successorOf(old), options)
-	return err
+// restoreManagers gives the successor the managedFields of the old PV. The data is safe without
+// them, so a failure is only reported.
+func (s *pvSwap) restoreManagers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, swapAttemptTimeout)
+	defer cancel()
+
+	// The patch can conflict, because kube-controller-manager writes the new PV at the same time.
+	u := s.undeleter
+	for round := 0; ; round++ {
+		current, err := readPV(ctx, u.client, s.old.Name)
+		if current != nil && lacksManagers(current, s.old.ManagedFields) {
+			_, err = u.patchPV(ctx, current.Name, managersPatch(current, s.old.ManagedFields))
+		}
+		if err == nil {
+			return
+		}
+
+		pause(ctx, round)
+		if isPermanent(err) || ctx.Err() != nil {
+			u.progress(fmt.Sprintf("pv/%s did not get its managedFields back, so a server-side apply may conflict: %v",
+				s.old.Name, err))
+			return
+		}
+	}
 }

@@ -3,9 +3,7 @@ package deleted
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -14,34 +12,25 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
-// volumeNames returns the names of the PersistentVolumes that the requests are about.
-func (s *snapshot) volumeNames(requests ...request) sets.Set[string] {
-	names := sets.New[string]()
-	for _, r := range requests {
-		for _, v := range s.related(r) {
-			names.Insert(v.pv.Name)
-		}
-	}
-	return names
-}
+// While undelete waits or restarts, it must see changes without listing the whole cluster again.
+// This file brings only the relevant parts of the snapshot up to date.
 
-// refresh rereads the claims and workloads of the requests, the named PersistentVolumes, and those whose claim has changed.
-// After an error, the snapshot stays usable.
+// refresh replaces the snapshot with one that has the current claims and workloads of the requests.
+// It rereads the named PVs, and those whose claim has changed. After an error, the snapshot
+// stays usable.
 func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames sets.Set[string]) error {
 	for {
-		var volumes []*volume
-		for _, r := range requests {
-			volumes = append(volumes, u.related(r)...)
-		}
 		before := u.snapshot
 		after, err := before.reread(ctx, u.client, requests, pvNames)
 		if err != nil {
 			return err
 		}
 		u.snapshot = after
-		// The claims are read before and after the pods and volumes. If one was replaced in between, those could belong
-		// to either claim, and the wrong pod could be deleted.
-		changed := filter(volumes, func(v *volume) bool { return !isSameBinding(before.claims[v.claim], after.claims[v.claim]) })
+
+		// The claims were read both before and after the pods and PVs. If a claim was replaced in
+		// between, a pod could belong to either version, and the wrong pod could be deleted. So the
+		// read is repeated until the claims stay the same.
+		changed := volumesWithChangedClaim(before, after, requests)
 		if len(changed) == 0 {
 			return nil
 		}
@@ -49,11 +38,9 @@ func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames set
 		for _, v := range changed {
 			pvNames.Insert(v.pv.Name)
 		}
-		gotUnknownVolume := func(v *volume) bool {
-			claim := after.claims[v.claim]
-			return claim != nil && claim.Spec.VolumeName != "" && after.volumeOf(claim) == nil
-		}
-		if slices.ContainsFunc(changed, gotUnknownVolume) {
+
+		// Only a complete read finds a PV that the snapshot doesn't know yet.
+		if slices.ContainsFunc(changed, after.claimHasUnknownVolume) {
 			if err := u.readAgain(ctx); err != nil {
 				return err
 			}
@@ -61,6 +48,21 @@ func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames set
 	}
 }
 
+// volumesWithChangedClaim returns the volumes of the requests whose claim was created, removed,
+// replaced or bound between the two snapshots.
+func volumesWithChangedClaim(before, after *snapshot, requests []request) []*volume {
+	var changed []*volume
+	for _, r := range requests {
+		for _, v := range before.relatedVolumes(r) {
+			if !isSameBinding(before.claims[v.claimKey], after.claims[v.claimKey]) {
+				changed = append(changed, v)
+			}
+		}
+	}
+	return changed
+}
+
+// isSameBinding reports whether a and b are the same claim with the same volume, or are both nil.
 func isSameBinding(a, b *corev1.PersistentVolumeClaim) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -68,23 +70,36 @@ func isSameBinding(a, b *corev1.PersistentVolumeClaim) bool {
 	return a.UID == b.UID && a.Spec.VolumeName == b.Spec.VolumeName
 }
 
-// reread returns a snapshot with the current state of the named PersistentVolumes, and of the namespaces of the requests.
-// It doesn't list the whole cluster.
-func (s *snapshot) reread(ctx context.Context, c *connection, requests []request, pvNames sets.Set[string]) (*snapshot, error) {
+// claimHasUnknownVolume reports whether the claim with the name in v's claimRef names a volume that
+// the snapshot lacks.
+func (s *snapshot) claimHasUnknownVolume(v *volume) bool {
+	claim := s.claims[v.claimKey]
+	return claim != nil && claim.Spec.VolumeName != "" && s.volumeOf(claim) == nil
+}
+
+// reread returns a copy of the snapshot with the current workloads of the requests, the current
+// versions of the named PVs, and the current namespaces and claims. It reads them in that order.
+func (s *snapshot) reread(
+	ctx context.Context, c *connection, requests []request, pvNames sets.Set[string],
+) (*snapshot, error) {
 	next := *s
-	next.apps = map[string]workloads{}
+	next.workloadsByNamespace = map[string]workloads{}
 	for _, r := range requests {
 		next.readWorkloads(ctx, c, r.Namespace)
 	}
-	names := sets.List(pvNames)
-	found, errs := make([]*corev1.PersistentVolume, len(names)), make([]error, len(names))
-	c.together(ctx, len(names), func(i int) { found[i], errs[i] = readPV(ctx, c, names[i]) })
-	if err := cmp.Or(errs...); err != nil {
+
+	current, err := readPVs(ctx, c, sets.List(pvNames))
+	if err != nil {
 		return nil, err
 	}
-	// A PersistentVolume that was recreated for a driver that the snapshot lacks counts as gone.
-	found = filter(found, func(pv *corev1.PersistentVolume) bool { return pv != nil && s.drivers[locate.VolumeDriver(pv)] != nil })
-	next.pvs = append(filter(s.pvs, func(pv *corev1.PersistentVolume) bool { return !pvNames.Has(pv.Name) }), found...)
+	next.pvs = without(s.pvs, func(pv *corev1.PersistentVolume) bool { return pvNames.Has(pv.Name) })
+	for _, pv := range current {
+		// A PV that was recreated for a driver that the snapshot lacks counts as gone.
+		if pv != nil && s.drivers[locate.VolumeDriver(pv)] != nil {
+			next.pvs = append(next.pvs, pv)
+		}
+	}
+
 	next.readNamespaces(ctx, c)
 	if err := next.readClaims(ctx, c); err != nil {
 		return nil, err
@@ -94,41 +109,36 @@ func (s *snapshot) reread(ctx context.Context, c *connection, requests []request
 	return &next, nil
 }
 
-// passingError returns the error of an optional read that may succeed the next time, or nil.
-func (s *snapshot) passingError() error {
-	errs := []error{s.apps[s.namespace].podsErr, s.apps[s.namespace].setsErr, s.namespaces[s.namespace].err}
-	return cmp.Or(slices.DeleteFunc(errs, apierrors.IsForbidden)...)
+// readPVs reads the named PVs in parallel. The result has nil for each PV that doesn't exist.
+func readPVs(ctx context.Context, c *connection, names []string) ([]*corev1.PersistentVolume, error) {
+	pvs := make([]*corev1.PersistentVolume, len(names))
+	errs := make([]error, len(names))
+	c.inParallel(ctx, len(names), func(i int) { pvs[i], errs[i] = readPV(ctx, c, names[i]) })
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
+	}
+	return pvs, nil
 }
 
-// binderPatience is how long plain undelete waits for all its volumes together. It is two resyncs of kube-controller-manager.
-const binderPatience = 30 * time.Second
-
-var errNotOffered = errors.New("kube-controller-manager has not been seen to make the volume Available, so a new PVC could still get an empty one")
-
-// awaitBinder waits until it is safe to redeploy. Results for which it isn't by then are no success.
-func (u *undeleter) awaitBinder(ctx context.Context, requests []request, results []*result) {
-	waiting := filter(results, func(done *result) bool {
-		// --restart does its own waiting.
-		return done.err == nil && done.Outcome == outcomeReserved && !u.newRescue(done.Namespace, nil).needsRestart(done.plan)
-	})
-	ctx, cancel := context.WithTimeout(ctx, binderPatience)
-	defer cancel()
-	for round := 1; len(waiting) > 0 && ctx.Err() == nil; round++ {
-		pause(ctx, round)
-		if err := u.refresh(ctx, requests, u.volumeNames(requests...)); err != nil { // The next round tries again, and the result claims nothing that it has not seen.
-			continue
+// transientReadError returns the error of an optional read that may succeed the next time, or nil.
+// A Forbidden read doesn't count: the rule unreadableObjectCause decides whether it matters.
+func (s *snapshot) transientReadError() error {
+	w := s.workloadsByNamespace[s.namespace]
+	for _, err := range []error{w.podsErr, w.statefulSetsErr, s.namespaces[s.namespace].err} {
+		if err != nil && !apierrors.IsForbidden(err) {
+			return err
 		}
-		var rest []*result
-		for _, done := range waiting {
-			if v := u.named(done.Volume); v != nil && v.isOffered() {
-				done.plan = u.situate(v, done.plan.request) // A new claim may have come in the meantime, and got either volume.
-			} else {
-				rest = append(rest, done)
-			}
+	}
+	return nil
+}
+
+// volumeNames returns the names of the PVs that the requests are about.
+func (s *snapshot) volumeNames(requests ...request) sets.Set[string] {
+	names := sets.New[string]()
+	for _, r := range requests {
+		for _, v := range s.relatedVolumes(r) {
+			names.Insert(v.pv.Name)
 		}
-		waiting = rest
 	}
-	for _, done := range waiting {
-		done.conclude(errNotOffered)
-	}
+	return names
 }

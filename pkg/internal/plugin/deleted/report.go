@@ -1,161 +1,171 @@
 package deleted
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// run serves the requests of plain undelete, and adds the advice for each of their namespaces.
-func (u *undeleter) run(ctx context.Context, requests []request, a adviser) undeleteReport {
-	results := u.undelete(ctx, requests, !a.request.all)
-	if u.dryRun == dryRunNone {
-		u.finishRepairs(ctx, results)
-		u.awaitBinder(ctx, requests, results)
-	}
-	report := u.newReport(a.request, results)
-	a.incomplete = a.incomplete || slices.ContainsFunc(results, (*result).isUnresolved)
-	byNamespace := map[string][]*result{}
-	for _, done := range results {
-		byNamespace[done.Namespace] = append(byNamespace[done.Namespace], done)
-	}
-	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
-		u.readWorkloads(ctx, u.client, namespace)
-		a.request.Namespace, a.results = namespace, byNamespace[namespace]
-		a.rescue = u.newRescue(namespace, a.plansToFinish(u.snapshot))
-		if report.DryRun { // Nothing is protected after a dry run, so the next steps would erase data.
-			report.addAdvice(a, []string{repeatForReal})
-		} else {
-			report.addAdvice(a, a.advise())
-		}
-	}
-	return report
+// undeleteReport is the output of undelete. Its JSON names are API, and docs/reference/undelete.md
+// explains them.
+type undeleteReport struct {
+	Version   int               `json:"version"`
+	DryRun    bool              `json:"dryRun,omitempty"`
+	Results   []*result         `json:"results"`
+	Unclaimed []unclaimedVolume `json:"unclaimed,omitempty"`
+	Notes     []string          `json:"notes,omitempty"`
+
+	// now is the time from which the table counts ages.
+	now time.Time
+	// namespace is the namespace of all results, or "" if there are several.
+	namespace string
+	// advice has the paragraphs that say what to do next.
+	advice []string
 }
 
-const repeatForReal = "To make these changes, run the command without --dry-run."
-
-// newReport returns the report without its advice. r has the flags of the command.
-func (u *undeleter) newReport(r request, results []*result) undeleteReport {
-	report := undeleteReport{Version: query.ReportVersion, DryRun: u.dryRun != dryRunNone, Results: results, now: u.now, namespace: u.namespace}
-	for _, done := range results {
-		report.Notes = appendNew(report.Notes, done.notes...)
+// newReport returns the report of the results, which still lacks its advice.
+func (u *undeleter) newReport(flags request, results []*result) undeleteReport {
+	report := undeleteReport{
+		Version:   query.ReportVersion,
+		DryRun:    u.dryRun != dryRunNone,
+		Results:   results,
+		now:       u.now,
+		namespace: u.namespace,
 	}
-	report.Notes = appendNew(appendNew(nil, report.retainNote()), report.Notes...)
+	report.Notes = appendNew(nil, report.retainNote())
+	for _, res := range results {
+		report.Notes = appendNew(report.Notes, res.notes...)
+	}
 
-	mayMissData := r.all || slices.ContainsFunc(results, (*result).lacksVolume)
-	isForOtherCluster := slices.ContainsFunc(results, func(done *result) bool { return errors.Is(done.err, errOtherUID) })
+	// Data that wasn't found may be on a PV without a claimRef, unless this is the wrong cluster.
+	mayMissData := flags.all || slices.ContainsFunc(results, (*result).lacksVolume)
+	isForOtherCluster := slices.ContainsFunc(results, func(res *result) bool { return errors.Is(res.err, errOtherUID) })
 	if mayMissData && !isForOtherCluster {
-		report.Unclaimed = u.unclaimed()
+		report.Unclaimed = u.unclaimedVolumes()
 	}
 	return report
 }
 
-// addAdvice completes the results of the adviser's namespace.
+// addAdvice adds the advice and the notes for the adviser's namespace, and completes its results.
 func (r *undeleteReport) addAdvice(a adviser, advice []string) {
-	var withoutVolume []string
-	for _, done := range filter(a.results, (*result).lacksVolume) {
-		withoutVolume = append(withoutVolume, done.Claim)
-	}
 	r.advice = appendNew(r.advice, advice...)
-	r.Notes = appendNew(append(a.overlooked(), a.rescue.volumeNotes(a.request.Namespace, withoutVolume...)...), r.Notes...)
-	for _, done := range a.results {
-		if errors.Is(done.err, errNeedsOwnClaim) {
-			done.Cause += ": " + a.undeleteAsOwnClaim(done.Volume, done.Claim)
-		} else if done.plan.volume != nil {
-			done.Next = strings.Join(advice, " ")
+
+	// The result of a claim without a volume already says if its PV is missing.
+	var withoutVolume []string
+	for _, res := range filter(a.results, (*result).lacksVolume) {
+		withoutVolume = append(withoutVolume, res.Claim)
+	}
+	notes := a.overlookedClaimNotes()
+	notes = append(notes, a.rescue.brokenPVNotes(a.request.Namespace, withoutVolume...)...)
+	r.Notes = appendNew(notes, r.Notes...)
+
+	for _, res := range a.results {
+		if errors.Is(res.err, errNeedsOwnClaim) {
+			res.Cause += ": " + a.asClaimCommand(res.Volume, res.Claim)
+		} else if res.plan.volume != nil {
+			res.Next = strings.Join(advice, " ")
 		}
 	}
 }
 
-// runRestart serves the requests of --restart, and reports how far each has got.
-func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undeleteReport {
-	l := u.newRestarter(o.requests, o.ifUID)
-	first, run := u.rescueFor(l.order), l.loop
-	if u.dryRun != dryRunNone {
-		run = l.preview
+// retainNote says which of the chosen volumes keep Retain. It returns "" if none does.
+func (r undeleteReport) retainNote() string {
+	var names []string
+	nameOf := r.resultNamer()
+	for _, res := range r.Results {
+		if res.keepsRetain {
+			names = appendNew(names, nameOf(res))
+		}
 	}
-	end := run(ctx)
-	a := adviser{rescue: end.rescue, request: o.requests[0]}
-	for i, p := range end.rescue.plans {
-		done := end.rescue.newResult(p)
-		done.Released = first.newResult(first.plans[i]).Released // The reservation has erased that time.
-		if p.err == nil {
-			done.plan = p
-		}
-		var err error
-		done.Outcome, err = end.outcomeOf(p, u.dryRun != dryRunNone)
-		done.conclude(err)
-		if done.Outcome != outcomeBound { // A Bound PVC keeps its volume even without Retain.
-			end.rescue.reportReverted(done, p.request)
-		}
-		if done.Success { // That includes a dry run, which describes a real one.
-			done.DeleteAt = time.Time{}
-		}
-		if !end.rescue.isMisdirected() { // What the command says about another cluster's volumes would only confuse.
-			done.notes = []string{end.rescue.leftoverNote(p)}
-			end.rescue.describeRelated(done, p.request, u.retained)
-		}
-		a.results = append(a.results, done)
+
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return "The volume of " + names[0] + hasRetainAdvice
 	}
-	report := u.newReport(a.request, a.results)
-	if !end.rescue.isMisdirected() {
-		report.addAdvice(a, a.afterRestart(end, report.DryRun))
-	}
-	return report
+	return "The volumes of " + strings.Join(names, ", ") + " have the reclaim policy Retain, which keeps their data. " +
+		"Restore Delete on each only once its new PVC is Bound to it."
 }
 
-func (u *undeleter) newRestarter(requests []request, ifUID []string) *restarter {
-	o := order{requests: requests, ifUID: ifUID, known: sets.New[types.UID](), doubts: u.doubts}
-	for _, claim := range u.claims {
-		o.known.Insert(claim.UID)
-	}
-	return &restarter{undeleter: u, order: o, outdated: u.volumeNames(requests...)}
-}
-
-// outcomeOf returns how far the plan has got, and why not further. For a dry run, it returns what a real run would reach.
-func (e ending) outcomeOf(p plan, isDryRun bool) (string, error) {
-	err := e.err
-	for _, refused := range e.refusals {
-		if refused.plan.request == p.request {
-			return outcomeRefused, cmp.Or(p.err, errors.New(refused.cause))
+// resultNamer returns the function that names a result in the output. The names include the
+// namespace only if the results are in several.
+func (r undeleteReport) resultNamer() func(*result) string {
+	for _, res := range r.Results {
+		if res.Namespace != r.Results[0].Namespace {
+			return (*result).qualifiedName
 		}
-		err = cmp.Or(err, errors.New("the restart was refused for "+refused.plan.request.argument()))
 	}
-	switch {
-	case p.err != nil:
-		return outcomeRefused, p.err
-	case p.situation == claimBound && p.begun() == nil:
-		return outcomeBound, nil
-	case isDryRun && err == nil && (p.situation != claimGone || e.rescue.needsRestart(p)):
-		return outcomeBound, nil
-	case err == nil, p.state == reserved, p.state == inUse:
-		return outcomeReserved, err
-	case guard.Retains(p.pv):
-		return outcomeRetained, err
-	case len(e.refusals) > 0:
-		return outcomeRefused, err
-	}
-	return outcomeFailed, err
+	return (*result).name
 }
 
-// leftoverNote says where the data is that was written to a recreated claim. It is "" if there is no such volume.
-func (s *snapshot) leftoverNote(p plan) string {
-	if p.volume == nil || p.lastRestart() == nil {
+// err returns an error unless all volumes are safe, and reserved or bound.
+func (r undeleteReport) err() error {
+	var failed []string
+	for _, res := range r.Results {
+		if !res.Success {
+			failed = appendNew(failed, res.qualifiedName())
+		}
+	}
+	if len(failed) == 0 {
+		return nil
+	}
+	return errors.New("not finished for " + waits.Enumerate(failed, ", "))
+}
+
+// WriteTable implements query.Answer.
+func (r undeleteReport) WriteTable(page *query.Page, _ bool) {
+	if r.DryRun {
+		page.Textf("This is a dry run: nothing changes, and no data is protected. A real run would report:")
+	}
+	nameOf := r.resultNamer()
+	for _, res := range r.Results {
+		page.Textf("%s: %s.", nameOf(res), res.summary())
+		r.writeDetails(page, res)
+	}
+
+	writeUnclaimed(page, r.Unclaimed, r.now, r.namespace, r.onlyClaimWithoutVolume())
+	for _, paragraph := range r.advice {
+		page.Textf("%s", paragraph)
+	}
+	writeParagraphs(page, r.Notes)
+}
+
+// writeDetails adds the indented lines below the summary of a result.
+func (r undeleteReport) writeDetails(page *query.Page, res *result) {
+	if !res.DeleteAt.IsZero() {
+		page.Linef("  The volume will be erased at %s.", timeCell(res.DeleteAt))
+	}
+	if !res.Created.IsZero() {
+		page.Labeled("  Volume: ", res.Volume+", "+res.age(r.now))
+	}
+
+	volumes := slices.Concat(res.Candidates, res.Others)
+	if len(volumes) == 0 {
+		return
+	}
+	if len(res.Others) > 0 {
+		page.Linef("  Other volumes of this name:")
+	}
+	rows := [][]string{{"VOLUME", "AGE", "ERASED IN", "STATE"}}
+	for _, e := range volumes {
+		rows = append(rows, []string{e.Volume, duration.HumanDuration(r.now.Sub(e.Created)), e.erasedIn, e.state})
+	}
+	writeUnwrapped(page, "  ", rows)
+}
+
+// onlyClaimWithoutVolume returns the name of the claim that has failed for lack of a volume. It
+// returns "" unless there is exactly one.
+func (r undeleteReport) onlyClaimWithoutVolume() string {
+	lacking := filter(r.Results, func(res *result) bool { return res.lacksVolume() && !res.Success })
+	if len(lacking) != 1 {
 		return ""
 	}
-	if v := s.named(p.lastRestart().Interim); v != nil && v.state == released && guard.Retains(v.pv) {
-		return fmt.Sprintf("Volume %s is left over. It has the data written while PVC %s was recreated, and Retain keeps it until you remove it.", v.pv.Name, p.target.Name)
-	}
-	return ""
+	return lacking[0].Claim
 }

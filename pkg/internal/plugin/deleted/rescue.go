@@ -4,88 +4,139 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// rescue is one view of the named claims of a namespace. They are judged together, because a pod can have several.
-// Plain undelete and --restart both ask it. Its methods do no I/O.
+// rescue is a view of all claims that the user has named in one namespace. They are judged together,
+// because a pod can have several claims. --restart decides its steps from this view, and plain
+// undelete its advice. Its methods do no I/O.
 type rescue struct {
 	*snapshot
-	// app has the pods and StatefulSets of the namespace.
-	app   workloads
-	plans []plan
-	// expected is the result of expectedPods.
-	expected []*corev1.Pod
+	// workloads are the pods and StatefulSets of the namespace.
+	workloads workloads
+	plans     []plan
+	// expectedPods are the pods, and a placeholder for each missing replica of a StatefulSet.
+	expectedPods []*corev1.Pod
 }
 
 func (s *snapshot) newRescue(namespace string, plans []plan) *rescue {
-	w := s.apps[namespace]
-	return &rescue{snapshot: s, app: w, plans: plans, expected: w.expectedPods()}
+	w := s.workloadsByNamespace[namespace]
+	return &rescue{snapshot: s, workloads: w, plans: plans, expectedPods: w.expectedPods()}
 }
 
-// isNamed reports whether the rescue takes care of the claim.
+// isNamed reports whether the rescue has a valid plan for the claim.
 func (r *rescue) isNamed(claim string) bool {
-	return slices.ContainsFunc(r.plans, func(p plan) bool { return p.err == nil && p.target.Name == claim })
+	return slices.ContainsFunc(r.plans, func(p plan) bool { return p.restartErr == nil && p.target.Name == claim })
 }
 
-// isDraining reports whether all pods of the claim are going for good, as after helm uninstall. Reserving is enough then.
+// isDraining reports whether the claim is known to have no pods but those that are stopping, as
+// after helm uninstall. A reservation is then enough, and no restart is needed.
 func (r *rescue) isDraining(claim string) bool {
-	return r.app.podsErr == nil && len(filter(r.app.users(claim), isStopping)) == len(r.app.users(claim))
+	running := without(r.workloads.podsUsing(claim), isStopping)
+	return r.workloads.podsErr == nil && len(running) == 0
 }
 
-// needsRestart reports whether it takes --restart to bring the volume back into use.
+// needsRestart reports whether it takes --restart to bring the plan's volume back into use.
 func (r *rescue) needsRestart(p plan) bool {
-	switch {
-	case p.begun() != nil:
-		return p.replaces() || (p.situation == claimGone && p.begun().Claim != nil)
-	case p.situation == claimTerminating:
-		return p.request.restart || (!p.request.reserveNow && !r.isDraining(p.target.Name))
+	if record := p.ongoingRestart(); record != nil {
+		mustCreateClaim := p.situation == claimGone && record.Claim != nil
+		return p.replacesClaim() || mustCreateClaim
+	}
+	if p.situation == claimTerminating {
+		// With --reserve-now, the user has chosen to stop the pods manually.
+		endsWithoutRestart := p.request.reserveNow || r.isDraining(p.target.Name)
+		return p.request.restart || !endsWithoutRestart
 	}
 	return p.situation == claimRecreated
 }
 
-// hasDeletionsAhead reports whether the restart can still delete the plan's claim or one of its pods.
+// hasDeletionsAhead reports whether the restart may still have to delete the plan's claim or one of
+// its pods.
 func (r *rescue) hasDeletionsAhead(p plan) bool {
-	if !p.replaces() {
+	if !p.replacesClaim() {
 		return false
 	}
-	return p.begun() == nil || p.existing.DeletionTimestamp == nil || r.app.podsErr != nil || len(r.app.holders(p.target.Name)) > 0
-}
-
-// podsToStop returns each pod once that the restart of the plans has yet to delete.
-func (r *rescue) podsToStop(plans []plan) []*corev1.Pod {
-	var holders []*corev1.Pod
-	for _, p := range filter(plans, plan.hasOldClaim) {
-		holders = append(holders, r.app.holders(p.target.Name)...)
+	if p.ongoingRestart() == nil || p.existingClaim.DeletionTimestamp == nil {
+		return true
 	}
-	return filter(r.app.pods, func(pod *corev1.Pod) bool { return slices.Contains(holders, pod) })
+	return r.workloads.podsErr != nil || len(r.workloads.podsHolding(p.target.Name)) > 0
 }
 
-// affected returns the pods that a restart of the plan's claim may delete. No pod can be scheduled with a Terminating claim,
-// so those that still wait for a node stay as they are.
-func (r *rescue) affected(p plan) []*corev1.Pod {
-	isTerminating := p.existing != nil && p.existing.DeletionTimestamp != nil
-	return filter(r.app.users(p.target.Name), func(pod *corev1.Pod) bool { return isScheduled(pod) || !isTerminating })
+// podsToStop returns the pods that the restart of the plans has yet to delete, each of them once.
+func (r *rescue) podsToStop(plans []plan) []*corev1.Pod {
+	var holding []*corev1.Pod
+	for _, p := range filter(plans, plan.hasOldClaim) {
+		holding = append(holding, r.workloads.podsHolding(p.target.Name)...)
+	}
+	return filter(r.workloads.pods, func(pod *corev1.Pod) bool { return slices.Contains(holding, pod) })
 }
 
-// unfinished returns the affected pods that have not ended.
-func (r *rescue) unfinished(p plan) []*corev1.Pod {
-	return slices.DeleteFunc(r.affected(p), workload.HasEnded)
+// affectedPods returns the pods that a restart of the plan's claim may delete.
+func (r *rescue) affectedPods(p plan) []*corev1.Pod {
+	pods := r.workloads.podsUsing(p.target.Name)
+	if p.existingClaim != nil && p.existingClaim.DeletionTimestamp != nil {
+		// No pod can be scheduled with a Terminating claim, so pods that still wait for a node stay.
+		return filter(pods, isScheduled)
+	}
+	return pods
 }
 
-// pinned returns the pods of the plan's claim whose replacements would get a node at once, and so would hold the deleted claim too.
-func (r *rescue) pinned(p plan) []*corev1.Pod {
-	if r.recreatedBySet(p) { // A StatefulSet creates no pod until the deleted claim is gone.
+// unfinishedPods returns the affected pods that have neither succeeded nor failed.
+func (r *rescue) unfinishedPods(p plan) []*corev1.Pod {
+	return without(r.affectedPods(p), workload.HasEnded)
+}
+
+// pinnedPods returns the pods of the plan's claim whose template sets nodeName. Their replacements
+// get a node immediately, and so would hold the deleted claim too.
+func (r *rescue) pinnedPods(p plan) []*corev1.Pod {
+	if r.isRecreatedByStatefulSet(p) {
+		// A StatefulSet creates no pod until the deleted claim is gone.
 		return nil
 	}
-	return filter(filter(r.unfinished(p), isReplaced), bypassesScheduler)
+	return filter(r.unfinishedPods(p), func(pod *corev1.Pod) bool {
+		return hasReplacingController(pod) && bypassesScheduler(pod)
+	})
 }
 
-// recreatedBySet reports whether the restart leaves it to a StatefulSet to create the new claim.
-func (r *rescue) recreatedBySet(p plan) bool {
-	if record := p.begun(); record != nil { // The pod that showed it may be gone by now.
+// startingPods returns the unfinished pods that aren't Ready yet, although their claim is Bound to
+// its old volume again. It includes the placeholders of missing replicas.
+func (r *rescue) startingPods() []*corev1.Pod {
+	var pods []*corev1.Pod
+	for _, p := range r.plans {
+		if p.situation == claimBound {
+			pods = append(pods, podsUsingClaim(r.expectedPods, p.target.Name)...)
+		}
+	}
+	return filter(pods, func(pod *corev1.Pod) bool { return !isReady(pod) && !workload.HasEnded(pod) })
+}
+
+// missingClaims returns the names of the pods' claims that are gone or Terminating, and that no
+// StatefulSet is going to create.
+func (r *rescue) missingClaims(namespace string, pods []*corev1.Pod) []string {
+	return filter(claimsOf(pods...), func(name string) bool {
+		claim := r.claims[types.NamespacedName{Namespace: namespace, Name: name}]
+		isUnusable := claim == nil || claim.DeletionTimestamp != nil
+		return isUnusable && !r.workloads.isFromTemplate(name, r.expectedPods)
+	})
+}
+
+// isRecreatedByStatefulSet reports whether the restart leaves it to a StatefulSet to create the
+// new claim.
+func (r *rescue) isRecreatedByStatefulSet(p plan) bool {
+	if record := p.ongoingRestart(); record != nil {
+		// The pod that showed the answer may be gone, so the record decides.
 		return record.Claim == nil
 	}
-	return r.app.isFromTemplate(p.target.Name, r.app.pods)
+	return r.workloads.isFromTemplate(p.target.Name, r.workloads.pods)
+}
+
+// isFinishedEphemeral reports whether the deleted claim is probably an ephemeral claim whose pod has
+// stopped. Its deletion is then no accident.
+func (r *rescue) isFinishedEphemeral(key types.NamespacedName) bool {
+	if !r.isEphemeral(key) {
+		return false
+	}
+	return r.claims[key] == nil || r.isDraining(key.Name)
 }

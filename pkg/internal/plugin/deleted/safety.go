@@ -4,83 +4,92 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// delay returns the configured delete delay of the volume, even if that is not released.
-func (v *volume) delay(now time.Time) provisioning.DeletionDelay {
-	return v.driver.objects.Settings.DeletionDelay(v.asReleased(now), v.class, now)
-}
-
-// safety says whether a write comes in time.
+// safety says until when a volume's data is certain to be intact, and so whether a write comes in
+// time to save it.
 type safety struct {
-	// until is the time before which DeleteVolume is not called; zero if it may have been called at any time.
+	// until is the time before which DeleteVolume isn't called. It is zero if DeleteVolume may have
+	// been called at any time.
 	until time.Time
 	// doubt is why the data may be gone from then on.
 	doubt string
 }
 
-// covers reports whether the data was safe during the whole second of that timestamp.
-func (s safety) covers(stamp time.Time) bool { return !stamp.Add(time.Second).After(s.until) }
+// covers reports whether the data was safe during the whole second of the timestamp. Timestamps of
+// Kubernetes are cut to seconds.
+func (s safety) covers(timestamp time.Time) bool { return !timestamp.Add(time.Second).After(s.until) }
 
-// doubting returns the plan with the doubt that an earlier write has left about its volume, if there is one.
-func (p plan) doubting(doubts map[string]string) plan {
-	if p.volume != nil && doubts[p.pv.Name] != "" {
-		p.safe = safety{doubt: doubts[p.pv.Name]}
-	}
-	return p
-}
-
-// noCountdown is the safety of a volume that is kept until somebody changes an object. That is not taken for granted
-// forever, because it is stored in the receipt.
+// noCountdown is the safety of a volume that is kept until somebody changes an object. It still
+// ends after an hour, because it is stored in the receipt, where it must not stay valid forever.
 func noCountdown(now time.Time) safety {
 	return safety{until: now.Add(time.Hour), doubt: "it was last checked more than an hour ago"}
 }
 
-func (v *volume) safety(now time.Time) safety {
-	// The write is for the version that was read, and no deletion begins before a version is Released.
+// safetyAt returns the safety of the volume in a snapshot that was read at the given time.
+func (v *volume) safetyAt(now time.Time) safety {
+	// A terminating volume is safe because no deletion begins before the PV is Released, and
+	// undelete's write applies only to the version that was read.
 	if guard.Retains(v.pv) || v.state == terminating {
 		return noCountdown(now)
 	}
-	before := v.safetyOfDelay(now)
+	countdown := v.safetyOfDelay(now)
 	if v.state == released {
-		return before
+		return countdown
 	}
-	// The countdown was stopped earlier, at the latest when the volume got its present phase.
+
+	// The volume is reserved or in use, so its countdown was stopped earlier: at the latest when
+	// the PV got its present phase. The data is safe if that was before the deadline.
 	if r := v.receipt(); r.From != "" {
-		before.until = r.SafeUntil
+		countdown.until = r.SafeUntil
 	}
-	stopped := now
+	stoppedAt := now
 	if changed := v.pv.Status.LastPhaseTransitionTime; changed != nil && !showsRelease(v.pv) {
-		stopped = changed.Time
+		stoppedAt = changed.Time
 	}
-	if before.covers(stopped) {
+	if countdown.covers(stoppedAt) {
 		return noCountdown(now)
 	}
 	return safety{doubt: "nothing shows that it was reserved during a delete delay"}
 }
 
+// safetyOfDelay returns the safety that the delete delay gives the volume, even if the volume isn't
+// released.
 func (v *volume) safetyOfDelay(now time.Time) safety {
-	d := v.delay(now)
-	// Without leader election no Lease may show the sidecar. But only csi-provisioner copies the delay to a volume.
-	_, hasCopy := v.pv.Annotations[wellknown.AnnDeleteDelay]
-	hasNone := d.Duration == 0 && d.Err == nil
+	settings := v.driver.objects.Settings
+	deleteDelay := settings.DeletionDelay(v.asReleased(now), v.class, now)
+	hasNoDelay := deleteDelay.Duration == 0 && deleteDelay.Err == nil
+	until := deleteDelay.Until.UTC()
+	// Without leader election, there may be no Lease that shows the sidecar. But only
+	// csi-provisioner copies the delay to a PV.
+	_, hasCopiedDelay := v.pv.Annotations[wellknown.AnnDeleteDelay]
+
 	switch {
-	case v.driver.ignoresDelays() != "":
-		return safety{doubt: v.driver.ignoresDelays()}
-	case !v.driver.objects.Settings.OursPV(v.pv):
+	case v.driver.noDelayReason() != "":
+		return safety{doubt: v.driver.noDelayReason()}
+	case !settings.OursPV(v.pv):
 		return safety{doubt: "another provisioner deletes it, and ignores delete delays"}
-	case hasNone && v.mayHaveUnseenDelay():
+	case hasNoDelay && v.mayHaveUnseenDelay():
 		return safety{doubt: "it shows no delete delay, and the sidecar's --delete-delay is unknown"}
-	case hasNone:
+	case hasNoDelay:
 		return safety{doubt: "it has no delete delay"}
-	case !v.driver.ours && !hasCopy:
+	case !v.driver.runsCSIProvisioner && !hasCopiedDelay:
 		return safety{doubt: "nothing shows that the sidecar enforces its delete delay"}
-	case d.Err != nil: // The sidecar keeps a volume whose delay is invalid.
+	case deleteDelay.Err != nil:
+		// The sidecar keeps a volume whose delay is invalid.
 		return noCountdown(now)
 	case v.releasedAt(now).IsZero():
-		return safety{until: d.Until.UTC(), doubt: "the start of its delete delay is unknown"}
+		return safety{until: until, doubt: "the start of its delete delay is unknown"}
 	}
-	return safety{until: d.Until.UTC(), doubt: "its delete delay ended at " + d.Until.UTC().Format(time.RFC3339)}
+	return safety{until: until, doubt: "its delete delay ended at " + until.Format(time.RFC3339)}
+}
+
+// withDoubt returns the plan with the doubt that an earlier write has left about its volume, if
+// there is one. doubts are indexed by PV name.
+func (p plan) withDoubt(doubts map[string]string) plan {
+	if p.volume != nil && doubts[p.pv.Name] != "" {
+		p.safety = safety{doubt: doubts[p.pv.Name]}
+	}
+	return p
 }

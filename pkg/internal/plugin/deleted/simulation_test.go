@@ -49,9 +49,9 @@ func simulate(t *testing.T, changes ...change) *simulation {
 			delete(s.objects, key)
 		}
 	}
-	if facts := w.namespaces["team"]; !facts.missing || !facts.deleted.IsZero() {
+	if facts := w.namespaces["team"]; !facts.isMissing || !facts.deleted.IsZero() {
 		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "team", CreationTimestamp: metav1.NewTime(facts.created)}}
-		if facts.missing {
+		if facts.isMissing {
 			namespace.DeletionTimestamp = &metav1.Time{Time: facts.deleted}
 		}
 		add(s, namespace)
@@ -126,7 +126,7 @@ func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, e
 // newUndeleter starts a run of the command.
 func (s *simulation) newUndeleter(o *undeleteCommand) *undeleter {
 	c, w := &connection{Interface: s.server, clock: func() time.Time { return noon }}, *s.world
-	w.pvs, w.apps = stored[*corev1.PersistentVolume](s), map[string]workloads{}
+	w.pvs, w.workloadsByNamespace = stored[*corev1.PersistentVolume](s), map[string]workloads{}
 	w.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	for _, claim := range stored[*corev1.PersistentVolumeClaim](s) {
 		w.claims[keyOf(claim)] = claim

@@ -5,21 +5,21 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
-// takeTurns returns the next step of the group whose turn it is.
+// --restart divides the claims into groups that must restart together. Groups that still serve the
+// right data take turns, so that the application stays up. See "Turns" in docs/design/undelete.md.
+
+// takeTurns returns the next step of the group whose turn it is, or the zero step if all are done.
 func (r *rescue) takeTurns() step {
+	groups := r.groups()
+
+	// Groups that aren't serving go first. They don't wait for each other, because a StatefulSet
+	// may recreate one claim only after another.
 	var waiting step
-	var serving [][]plan
-	for _, group := range r.groups() {
-		if r.isServing(group) {
-			serving = append(serving, group)
-			continue
-		}
-		// The other groups don't wait for each other, because a StatefulSet may recreate one claim only after another.
-		if s := r.advance(group); s.action == await {
+	for _, group := range without(groups, r.isServing) {
+		s := r.advance(group)
+		if s.action == await {
 			waiting = s
 		} else if s.action != stop {
 			return s
@@ -28,78 +28,88 @@ func (r *rescue) takeTurns() step {
 	if waiting.action == await {
 		return waiting
 	}
-	// A group that has begun goes first, because some of its pods may be down.
-	begun := filter(serving, func(group []plan) bool {
-		return slices.ContainsFunc(group, func(p plan) bool { return p.begun() != nil })
-	})
-	for _, group := range slices.Concat(begun, serving) {
+
+	// Among the serving groups, those that have begun are tried first, because some of their pods
+	// may be down already.
+	serving := filter(groups, r.isServing)
+	for _, group := range slices.Concat(filter(serving, hasBegun), serving) {
 		blockers := r.blockers(group)
 		if len(blockers) == 0 {
 			return r.advance(group)
 		}
-		waiting = step{action: await, awaited: naming("pod[|s] %s to be Ready before the next pod stops", podNames(blockers))}
+		awaited := formatNames("pod[|s] %s to be Ready before the next pod stops", podNames(blockers))
+		waiting = step{action: await, awaited: awaited}
 	}
 	return waiting
 }
 
-// isServing reports whether the group has a Ready pod that works with the right data, and so has to wait for its turn.
+// hasBegun reports whether the restart of any claim in the group has begun.
+func hasBegun(group []plan) bool {
+	return slices.ContainsFunc(group, func(p plan) bool { return p.ongoingRestart() != nil })
+}
+
+// isServing reports whether the group has a Ready pod that works with the right data, so that the
+// group has to wait for its turn.
 func (r *rescue) isServing(group []plan) bool {
-	isRecreated := func(p plan) bool { return p.situation == claimRecreated }
-	return !slices.ContainsFunc(group, isRecreated) && slices.ContainsFunc(r.podsToStop(group), isReady)
+	hasWrongData := slices.ContainsFunc(group, func(p plan) bool { return p.situation == claimRecreated })
+	return !hasWrongData && slices.ContainsFunc(r.podsToStop(group), isReady)
 }
 
-// groups divides the claims that are not back yet into those that go together. They are sorted by name, so that two
-// runs choose the same group.
-func (r *rescue) groups() (all [][]plan) {
-	left := filter(r.plans, func(p plan) bool { return p.situation != claimBound })
-	slices.SortFunc(left, func(a, b plan) int { return cmp.Compare(a.target.Name, b.target.Name) })
-	for len(left) > 0 {
-		group := []plan{left[0]}
-		left = left[1:]
+// groups divides the claims that aren't Bound to their old volume yet into groups that restart
+// together. The groups are sorted by name, so that two concurrent runs choose the same one.
+func (r *rescue) groups() [][]plan {
+	remaining := filter(r.plans, func(p plan) bool { return p.situation != claimBound })
+	slices.SortFunc(remaining, func(a, b plan) int { return cmp.Compare(a.target.Name, b.target.Name) })
+
+	var groups [][]plan
+	for len(remaining) > 0 {
+		group := []plan{remaining[0]}
+		remaining = remaining[1:]
+		// The group grows during this loop, so that each new member pulls in its own partners.
 		for i := 0; i < len(group); i++ {
-			together := r.goesWith(group[i])
-			group = append(group, filter(left, together)...)
-			left = slices.DeleteFunc(left, together)
+			isPartner := r.goesWith(group[i])
+			group = append(group, filter(remaining, isPartner)...)
+			remaining = without(remaining, isPartner)
 		}
-		all = append(all, group)
+		groups = append(groups, group)
 	}
-	return all
+	return groups
 }
 
+// goesWith returns a function that reports whether another plan must restart together with p.
 func (r *rescue) goesWith(p plan) func(plan) bool {
-	pods := usersAmong(r.expected, p.target.Name)
+	pods := podsUsingClaim(r.expectedPods, p.target.Name)
 	return func(other plan) bool {
 		// If recreated claims took turns, replicas with the old data would run next to empty ones.
-		bothRecreated := p.situation == claimRecreated && other.situation == claimRecreated
-		return bothRecreated || len(usersAmong(pods, other.target.Name)) > 0
+		areBothRecreated := p.situation == claimRecreated && other.situation == claimRecreated
+		sharesPod := len(podsUsingClaim(pods, other.target.Name)) > 0
+		return areBothRecreated || sharesPod
 	}
 }
 
-// blockers returns the pods outside the group that must be Ready before a Ready pod of the group stops: the other replicas
-// of its StatefulSets, and the pods of the claims that are back.
+// blockers returns the pods outside the group that must become Ready before a Ready pod of the
+// group stops. These are the pods of the claims that have already been restarted, and the other
+// replicas of the group's StatefulSets.
 func (r *rescue) blockers(group []plan) []*corev1.Pod {
-	// A pod that lacks another claim stays Pending until the user redeploys, and a Job or a debug pod serves nobody.
-	pods := filter(r.starting(), func(pod *corev1.Pod) bool {
-		return isReplaced(pod) && len(r.lackedClaims(r.namespace, []*corev1.Pod{pod})) == 0
+	// A Job or a debug pod serves nobody, and a pod that lacks another claim stays Pending until
+	// the user redeploys.
+	pods := filter(r.startingPods(), func(pod *corev1.Pod) bool {
+		return hasReplacingController(pod) && len(r.missingClaims(r.namespace, []*corev1.Pod{pod})) == 0
 	})
-	for _, replica := range filter(filter(r.podsToStop(group), isReady), isReplica) {
-		pods = append(pods, filter(r.expected, func(pod *corev1.Pod) bool {
-			return controllerOf(pod).UID == controllerOf(replica).UID && !isReady(pod)
-		})...)
+	for _, pod := range r.podsToStop(group) {
+		if isReady(pod) && isReplica(pod) {
+			pods = append(pods, r.unreadyReplicas(pod)...)
+		}
 	}
+
+	// The group doesn't wait for its own pods.
 	for _, p := range group {
-		inside := usersAmong(pods, p.target.Name)
-		pods = slices.DeleteFunc(pods, func(pod *corev1.Pod) bool { return slices.Contains(inside, pod) })
+		pods = without(pods, func(pod *corev1.Pod) bool { return usesClaim(pod, p.target.Name) })
 	}
 	return pods
 }
 
-// starting returns the unfinished pods that aren't Ready yet, although their claim is back.
-func (r *rescue) starting() (pods []*corev1.Pod) {
-	for _, p := range r.plans {
-		if p.situation == claimBound {
-			pods = append(pods, usersAmong(r.expected, p.target.Name)...)
-		}
-	}
-	return filter(pods, func(pod *corev1.Pod) bool { return !isReady(pod) && !workload.HasEnded(pod) })
+// unreadyReplicas returns the replicas of the same StatefulSet that aren't Ready or don't exist yet.
+func (r *rescue) unreadyReplicas(replica *corev1.Pod) []*corev1.Pod {
+	return filter(r.expectedPods, func(pod *corev1.Pod) bool { return haveSameController(pod, replica) && !isReady(pod) })
 }

@@ -53,18 +53,18 @@ func (s *simulation) undelete(commandLine string) (report undeleteReport, output
 	s.check(err)
 	var stderr strings.Builder
 	o.Stderr = &stderr
-	s.frozen = !o.request.restart
+	s.frozen = !o.flags.restart
 	u := s.newUndeleter(o)
-	if o.request.all {
-		o.requests = u.requestsForAll(o.request)
+	if o.flags.all {
+		o.requests = u.requestsForAll(o.flags)
 	}
 	synctest.Test(s.t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Minute, errors.New("timed out"))
 		defer cancel()
-		if o.request.restart {
+		if o.flags.restart {
 			report = o.runRestart(ctx, u)
 		} else {
-			report = u.run(ctx, o.requests, adviser{request: o.request})
+			report = u.run(ctx, o.requests, adviser{request: o.flags})
 		}
 	})
 	output = stderr.String() + onScreen(report, false)

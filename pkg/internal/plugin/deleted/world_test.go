@@ -48,12 +48,12 @@ type world struct {
 type change func(*world)
 
 func newWorld(changes ...change) *world {
-	w := &world{sidecar: driver{ours: true, isActive: true, flagSeen: true}, errs: map[string]error{}}
+	w := &world{sidecar: driver{runsCSIProvisioner: true, isActive: true, isDelayFlagKnown: true}, errs: map[string]error{}}
 	w.class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "24h").Obj()
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
 	w.snapshot = snapshot{
-		inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, caller: options.New(options.Environment{}),
-		namespace: "team", apps: map[string]workloads{}, attachments: map[string][]*storagev1.VolumeAttachment{},
+		inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, callerOptions: options.New(options.Environment{}),
+		namespace: "team", workloadsByNamespace: map[string]workloads{}, attachments: map[string][]*storagev1.VolumeAttachment{},
 		claims:     map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
 		namespaces: map[string]namespaceFacts{"team": {created: noon.AddDate(-1, 0, 0)}},
 	}
@@ -74,7 +74,7 @@ func all(changes ...change) change {
 func (w *world) reindex() {
 	w.index()
 	if d := w.drivers[driverName]; d != nil {
-		d.ours, d.original, d.flagSeen = w.sidecar.ours, w.sidecar.original, w.sidecar.flagSeen
+		d.runsCSIProvisioner, d.runsExternalProvisioner, d.isDelayFlagKnown = w.sidecar.runsCSIProvisioner, w.sidecar.runsExternalProvisioner, w.sidecar.isDelayFlagKnown
 		d.isActive = w.sidecar.isActive
 	}
 }
@@ -124,7 +124,7 @@ func deleting(claim string) change {
 }
 
 func namespaceDeleted(w *world) {
-	w.namespaces["team"] = namespaceFacts{missing: true, created: noon.Add(time.Second), deleted: noon.Add(-time.Minute)}
+	w.namespaces["team"] = namespaceFacts{isMissing: true, created: noon.Add(time.Second), deleted: noon.Add(-time.Minute)}
 }
 
 // pod adds a Ready pod of a ReplicaSet that uses the claims.
@@ -165,7 +165,7 @@ func pvDeleted(w *world) {
 }
 func noReleaseTime(w *world) { w.pv.Status.LastPhaseTransitionTime = nil }
 func noDelay(w *world)       { delete(w.class.Annotations, wellknown.AnnDeleteDelay) }
-func original(w *world)      { w.sidecar = driver{original: true, isActive: true} }
+func original(w *world)      { w.sidecar = driver{runsExternalProvisioner: true, isActive: true} }
 func unseenSidecar(w *world) { w.sidecar = driver{} }
 
 const protection = "kubernetes.io/pvc-protection"

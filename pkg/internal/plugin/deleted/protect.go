@@ -1,0 +1,133 @@
+package deleted
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+)
+
+// This file has the first writes of undelete, which keep the data from being erased when a pod stops.
+
+// terminatingPV is a volume whose PV has to be recreated, and the request that asks for it.
+type terminatingPV struct {
+	volume  *volume
+	request request
+}
+
+// protect sets Retain on all endangered volumes of the requests, and then recreates their
+// Terminating PVs. It returns the errors of recreating, by request. Errors of setting Retain are
+// left to attempt, which tries again.
+func (u *undeleter) protect(ctx context.Context, requests []request, conflicts map[request]error) map[request]error {
+	// A Terminating PV can disappear at any moment, so this map keeps each one even if a later
+	// snapshot lacks it.
+	pending := map[string]terminatingPV{}
+	for _, r := range requests {
+		u.collectTerminatingPVs(r, pending)
+	}
+	for _, r := range requests {
+		_ = u.retryOnConflict(ctx, func() error {
+			u.collectTerminatingPVs(r, pending)
+			return u.retain(ctx, r)
+		})
+	}
+
+	failures := map[request]error{}
+	for _, name := range slices.Sorted(maps.Keys(pending)) {
+		v := pending[name].volume
+		r := pending[name].request
+		isRefusedRepair := r.repairs(v) && conflicts[r] != nil
+		if guard.Retains(v.pv) && failures[r] == nil && !isRefusedRepair {
+			failures[r] = u.recreate(ctx, v, r)
+		}
+	}
+	if len(pending) == 0 || u.dryRun != dryRunNone {
+		return failures
+	}
+
+	// The reservations that follow need a snapshot with the new PVs.
+	if err := u.readAgain(ctx); err != nil {
+		for _, pv := range pending {
+			if failures[pv.request] == nil {
+				failures[pv.request] = fmt.Errorf("%w. Run the command again", err)
+			}
+		}
+	}
+	return failures
+}
+
+// collectTerminatingPVs adds the PVs that the request should recreate to the map, by name.
+func (s *snapshot) collectTerminatingPVs(r request, into map[string]terminatingPV) {
+	for _, v := range s.relatedVolumes(r) {
+		if r.recreates(v) && !v.mustStayUnchanged() {
+			into[v.pv.Name] = terminatingPV{volume: v, request: r}
+		}
+	}
+}
+
+// volumesNeedingRetain returns the volumes of the requested name that must get Retain before their
+// pods stop, or before their PV is recreated. It leaves out those that the write would harm.
+func (s *snapshot) volumesNeedingRetain(r request) []*volume {
+	return filter(s.relatedVolumes(r), func(v *volume) bool {
+		isAtRisk := s.isEndangered(v) || r.recreates(v)
+		return isAtRisk && !guard.Retains(v.pv) && !s.isReverted(v) && !v.mustStayUnchanged()
+	})
+}
+
+// retain sets Retain on each volume of the requested name that needs it.
+func (u *undeleter) retain(ctx context.Context, r request) error {
+	for _, v := range u.volumesNeedingRetain(r) {
+		if err := u.setRetain(ctx, v); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setRetain writes the reclaim policy Retain, and updates v.pv. If the write succeeds but the API
+// server doesn't keep the policy, it adds the PV to u.reverted and returns nil.
+func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
+	written, err := u.write(ctx, v.pv, v.retainPatch())
+	if err != nil {
+		return fmt.Errorf("the reclaim policy could not be set to Retain, "+
+			"so the data can be erased when the PVC and its pods are gone: %w", err)
+	}
+
+	v.pv = written.DeepCopy()
+	if u.dryRun == dryRunClient {
+		// Nothing was sent, so the dry run goes on as if the write had worked.
+		v.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	}
+	if !guard.Retains(v.pv) {
+		u.reverted.Insert(v.pv.Name)
+		return nil
+	}
+	u.retained.Insert(v.pv.Name)
+
+	// Without a claim, only an attachment has kept the volume from being erased, and the write was
+	// not conditional on that attachment.
+	reliedOnAttachment := v.deletedClaim == nil && v.awaitsDetach()
+	if reliedOnAttachment && !u.isStillAttached(ctx, v) {
+		u.doubts[v.pv.Name] = "it may have been detached before it got the reclaim policy Retain"
+	}
+	return nil
+}
+
+// isStillAttached reports whether one of the volume's known VolumeAttachments still exists. It is
+// false if they can't be read.
+func (u *undeleter) isStillAttached(ctx context.Context, v *volume) bool {
+	for _, known := range v.attachments {
+		list := u.client.StorageV1().VolumeAttachments().List
+		live, err := locate.All[storagev1.VolumeAttachment](ctx, locate.Named("volumeattachments", known.Name), list)
+		if err == nil && len(live) == 1 && live[0].UID == known.UID {
+			return true
+		}
+	}
+	return false
+}

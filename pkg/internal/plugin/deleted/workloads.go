@@ -1,0 +1,177 @@
+package deleted
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+)
+
+// workloads are the pods and StatefulSets of one namespace. They show who uses a claim, and who
+// would recreate it.
+type workloads struct {
+	// pods may be incomplete if podsErr is set.
+	pods    []*corev1.Pod
+	podsErr error
+	// statefulSets may be incomplete if statefulSetsErr is set.
+	statefulSets    []*appsv1.StatefulSet
+	statefulSetsErr error
+}
+
+// checkPods returns an error that wraps errPodsUnknown if the pods couldn't be listed.
+func (w workloads) checkPods() error {
+	if w.podsErr != nil {
+		return fmt.Errorf("%w (%s)", errPodsUnknown, waits.Unreadable("list pods", w.podsErr))
+	}
+	return nil
+}
+
+// podsUsing returns the pods that use the claim with the given name.
+func (w workloads) podsUsing(claim string) []*corev1.Pod {
+	return podsUsingClaim(w.pods, claim)
+}
+
+// podsHolding returns the pods that keep a deleted claim from disappearing until somebody deletes
+// them. That includes finished pods.
+func (w workloads) podsHolding(claim string) []*corev1.Pod {
+	return filter(w.podsUsing(claim), func(pod *corev1.Pod) bool { return isScheduled(pod) && !isStopping(pod) })
+}
+
+// expectedPods returns the pods, and a placeholder for each replica that a StatefulSet has yet to
+// create. Without the placeholders, a replica that has just been deleted would not count as down.
+func (w workloads) expectedPods() []*corev1.Pod {
+	expected := slices.Clone(w.pods)
+	existing := sets.New(podNames(w.pods)...)
+	for _, set := range w.statefulSets {
+		if set.DeletionTimestamp != nil {
+			continue
+		}
+		firstOrdinal := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
+		for i := range ptr.Deref(set.Spec.Replicas, 1) {
+			if name := fmt.Sprintf("%s-%d", set.Name, firstOrdinal+i); !existing.Has(name) {
+				expected = append(expected, placeholderPod(set, name))
+			}
+		}
+	}
+	return expected
+}
+
+// placeholderPod returns a pod with the owner and the volumes that the StatefulSet's replica of the
+// given name would have. It is never Ready.
+func placeholderPod(set *appsv1.StatefulSet, name string) *corev1.Pod {
+	owner := metav1.NewControllerRef(set, statefulSetKind.WithVersion("v1"))
+	pod := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: name, OwnerReferences: []metav1.OwnerReference{*owner}},
+		Spec:       corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
+	}
+	for _, template := range set.Spec.VolumeClaimTemplates {
+		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: template.Name + "-" + name}
+		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{
+			Name:         template.Name,
+			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: claim},
+		})
+	}
+	return pod
+}
+
+// claimFromTemplate returns the StatefulSet whose template produces the claim name, and the claim
+// that it would create. The replica need not exist. Both results are nil if there is no such set.
+func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.PersistentVolumeClaim) {
+	suffix := ordinalSuffix.FindString(name)
+	if suffix == "" {
+		return nil, nil
+	}
+
+	for _, set := range w.statefulSets {
+		if set.DeletionTimestamp != nil {
+			continue
+		}
+		for _, template := range set.Spec.VolumeClaimTemplates {
+			if name != template.Name+"-"+set.Name+suffix {
+				continue
+			}
+			selector := ptr.Deref(set.Spec.Selector, metav1.LabelSelector{})
+			return set, &corev1.PersistentVolumeClaim{
+				ObjectMeta: metav1.ObjectMeta{
+					Namespace:   set.Namespace,
+					Name:        name,
+					Labels:      labels.Merge(template.Labels, selector.MatchLabels),
+					Annotations: maps.Clone(template.Annotations),
+				},
+				Spec: *template.Spec.DeepCopy(),
+			}
+		}
+	}
+	return nil, nil
+}
+
+// claimsOfSameReplica returns the names of all claims of the StatefulSet replica to which the given
+// claim belongs. It returns nil if the claim isn't from a StatefulSet's template.
+func (w workloads) claimsOfSameReplica(claim string) []string {
+	set, _ := w.claimFromTemplate(claim)
+	if set == nil {
+		return nil
+	}
+	return claimsOf(placeholderPod(set, set.Name+ordinalSuffix.FindString(claim)))
+}
+
+// isFromTemplate reports whether one of the pods has the claim from its StatefulSet's template.
+func (w workloads) isFromTemplate(claim string, pods []*corev1.Pod) bool {
+	set, _ := w.claimFromTemplate(claim)
+	if set == nil {
+		return false
+	}
+	return slices.ContainsFunc(podsUsingClaim(pods, claim), func(pod *corev1.Pod) bool {
+		return metav1.IsControlledBy(pod, set)
+	})
+}
+
+// earlierReplicas returns those of the pods that must be Ready before the replica's StatefulSet
+// recreates the replica. There are none unless that StatefulSet starts its pods in order.
+func (w workloads) earlierReplicas(replica *corev1.Pod, pods []*corev1.Pod) []*corev1.Pod {
+	isOrdered := slices.ContainsFunc(w.statefulSets, func(set *appsv1.StatefulSet) bool {
+		return metav1.IsControlledBy(replica, set) && set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
+	})
+	if !isOrdered {
+		return nil
+	}
+	return filter(pods, func(pod *corev1.Pod) bool {
+		return haveSameController(pod, replica) && ordinalOf(pod) < ordinalOf(replica)
+	})
+}
+
+// isEphemeral reports whether the claim belongs to a generic ephemeral volume. Only a pod's spec
+// shows that for certain. Without a pod the answer is a guess, so it must not decide what gets deleted.
+func (s *snapshot) isEphemeral(key types.NamespacedName) bool {
+	w := s.workloadsByNamespace[key.Namespace]
+	if pods := w.podsUsing(key.Name); len(pods) > 0 || w.podsErr != nil {
+		return slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return waits.IsEphemeralOf(pod, key.Name) })
+	}
+
+	claim := s.claims[key]
+	if claim == nil {
+		// The claim has gone together with its pod, and no other pod asks for it.
+		return true
+	}
+	owner := metav1.GetControllerOfNoCopy(claim)
+	return owner != nil && kindOf(*owner) == podKind && strings.HasPrefix(claim.Name, owner.Name+"-")
+}
+
+// isEphemeralInUse reports whether the plan is for a deleted ephemeral claim that a pod still holds.
+// No restart can bring such a claim back, because it can't outlive its pod.
+func (s *snapshot) isEphemeralInUse(p plan) bool {
+	if p.situation != claimTerminating || !s.isEphemeral(p.target) {
+		return false
+	}
+	return len(s.workloadsByNamespace[p.target.Namespace].podsHolding(p.target.Name)) > 0
+}
