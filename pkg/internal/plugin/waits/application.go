@@ -19,8 +19,8 @@ type Application struct {
 func (a Application) Claims() []string {
 	names := sets.New[string]()
 
-	// The PVCs of a StatefulSet's templates may not exist yet. One that is scaled to zero wants none
-	// of them, and is represented by those that it would use next.
+	// The PVCs of a StatefulSet's templates may not exist yet. A StatefulSet that is scaled to zero
+	// must not appear to use no PVC, so at least the PVCs of its first pod count.
 	summary, _ := summarizeWorkload(a.Object)
 	for _, key := range summary.claimsThroughNextPod() {
 		if template, _ := summary.templateOf(key.Name); template != nil || summary.wantedPods == 0 {

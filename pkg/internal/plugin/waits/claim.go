@@ -40,7 +40,7 @@ type ClaimFacts struct {
 	// ClassErr is set if the class could not be read.
 	ClassErr error
 	// PV is the PersistentVolume that spec.volumeName names, or else one that was provisioned for
-	// the PVC. It is nil if there is none, or if PVErr is set.
+	// the PVC. It is nil if there is none. If PVErr is set, nil proves nothing.
 	PV *corev1.PersistentVolume
 	// PVErr is set if the PersistentVolumes could not be read.
 	PVErr error

@@ -107,7 +107,7 @@ func (c *Cluster) findConflicts(pods []*corev1.Pod) ([]Conflict, error) {
 	return conflicts, firstErr
 }
 
-// conflictBetween returns the conflict between two volumes of the pod, or nil if none is certain. It
+// conflictBetween returns the conflict between two volumes of the pod, or nil if it finds none. It
 // reads the nodes only if the affinities alone don't settle the question.
 func (c *Cluster) conflictBetween(pod *corev1.Pod, older, newer Mount) (*Conflict, error) {
 	if equality.Semantic.DeepEqual(affinityOf(older.PV), affinityOf(newer.PV)) {

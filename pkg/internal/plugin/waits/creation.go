@@ -100,8 +100,8 @@ func (c *Cluster) waitForWorkload(owner *workloadSummary, claim types.Namespaced
 		if c.isClaimMissing(claim.Namespace, claimName) {
 			w := newWaitf(Transient, "",
 				"%s has not created pod %s, whose other PVC %s does not exist", owner, podName, claimName)
-			// The missing PVC gets the warning, so this wait never grows old enough to count as
-			// stuck.
+			// The missing PVC has its own wait, which shows any failure to create it. Starting this
+			// wait now keeps it from counting as stuck.
 			return w.notBefore(c.Now)
 		}
 		// This PVC exists, so the failures to create it are outdated.

@@ -18,8 +18,8 @@ import (
 )
 
 // This file explains a PersistentVolume that was deleted while its PVC is still bound to it. Such a
-// PersistentVolume stays Terminating. Its data is safe only with the reclaim policy Retain, and only
-// recreating the object ends that state.
+// PersistentVolume stays Terminating while the PVC exists. Keeping its data takes at least the
+// reclaim policy Retain, and only recreating the object undoes the deletion.
 
 // NoAttach says what a Terminating PersistentVolume means for its application, without a final
 // period.

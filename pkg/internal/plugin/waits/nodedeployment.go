@@ -38,8 +38,9 @@ func (c *Cluster) DeleterOf(
 		return health(anyNode)
 	}
 
-	// A pod on the volume's own node usually settles the question without a list of all nodes. Even a
-	// pod that is down does so, if it exists and the volume's affinity allows no other node.
+	// A pod on the volume's own node usually settles the question without a list of all nodes. Even
+	// a sidecar that is down does so, if the volume's affinity allows no other node and the reason
+	// is not ReasonPodDown.
 	nodeInAffinity := undo.PossibleNode(pv)
 	ownNode := cmp.Or(nodelocal.ProvisionedOn(pv, locate.VolumeDriver(pv)), nodeInAffinity)
 	ownHealth := health(ownNode)

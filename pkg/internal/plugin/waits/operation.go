@@ -30,7 +30,8 @@ const OrphanWayOut = "The sidecar gives up at most 24 hours after the PVC stoppe
 type OperationFacts struct {
 	Record operations.Record
 	Attempts
-	// Claim is the operation's PVC. It is nil if the PVC is gone, or if ClaimErr is set.
+	// Claim is the operation's PVC. It is nil if the PVC is gone. If ClaimErr is set, nil proves
+	// nothing.
 	Claim *corev1.PersistentVolumeClaim
 	// ClaimErr is set if the PVC could not be read.
 	ClaimErr error

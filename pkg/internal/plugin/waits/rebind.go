@@ -4,12 +4,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// reasonNotRebound is the Reason of a PVC that gets an earlier volume only after a user has acted.
+// reasonNotRebound is the Reason of a PVC that waits until a user chooses a volume or corrects an
+// object.
 const reasonNotRebound = "NotRebound"
 
-// waitForRebind returns the wait of a PVC that gets no new volume, because an earlier PVC of the
-// same name has left a volume behind, and the StorageClass asks for rebinding. OfClaim explains
-// sidecarsTurn.
+// waitForRebind returns the wait of a PVC that gets no new volume for now, because its StorageClass
+// asks for rebinding, which gives it the volume of an earlier PVC of the same name. OfClaim
+// explains sidecarsTurn.
 func (f ClaimFacts) waitForRebind(attempts Attempts) (_ Wait, sidecarsTurn bool) {
 	switch decision := f.Rebind; {
 	case decision.NeedsNamespace:

@@ -49,7 +49,7 @@ func (c *Cluster) waitForExpansion(claim *corev1.PersistentVolumeClaim) Wait {
 	case resizing != nil:
 		w = newWait(Transient, "", "is in progress").notBefore(resizing.LastTransitionTime.Time)
 	case c.isExpansionDisallowed(claim):
-		// Nobody has asked for an expansion: Kubernetes binds a reserved volume even if it is too
+		// This need not be an expansion: Kubernetes binds a reserved volume even if it is too
 		// small.
 		return newWaitf(Intended, "",
 			"its volume has %s instead of the requested %s, and no StorageClass allows its expansion",

@@ -38,7 +38,7 @@ const (
 	rankNamedByWarning
 	// rankNotBound means that the PVC is unbound although it isn't waiting for a pod.
 	rankNotBound
-	// rankKnownCause means that a specific problem of this PVC is known to hold up its pods.
+	// rankKnownCause means that this PVC has a specific problem that can hold up its pods.
 	rankKnownCause
 )
 
