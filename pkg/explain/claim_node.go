@@ -37,7 +37,7 @@ func (x *Explainer) explainNodeDeployment(
 	case nodedeployment.Contend:
 		return x.explainContention(ctx, expl, class)
 	case nodedeployment.Ignored:
-		// This case is handled below.
+		// Only this decision can come with an accessErr.
 	}
 	return x.explainIgnoredByNode(expl, accessErr)
 }

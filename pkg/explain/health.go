@@ -27,25 +27,26 @@ var stateOfResult = map[Result]locate.State{
 // recorded CreateVolume operation, or nil. Its Lease shows whether a sidecar is at work, whichever
 // node that sidecar runs on.
 func (x *Explainer) sidecarHealth(node string, record *operations.Record) locate.Health {
-	seen := x.Surroundings
-	if seen == nil {
+	surroundings := x.Surroundings
+	if surroundings == nil { // A sidecar is then assumed to be running.
 		return locate.Health{State: locate.Active}
 	}
 
-	health := locate.Health{State: stateOfResult[seen.Running], Cause: seen.Cause}
-	if seen.podHealth != nil {
-		health = seen.podHealth(node)
+	health := locate.Health{State: stateOfResult[surroundings.Running], Cause: surroundings.Cause}
+	if surroundings.podHealth != nil {
+		health = surroundings.podHealth(node)
 	}
 	if record == nil || health.State == locate.Down {
 		return health
 	}
 
+	isOtherNode := record.Operation.Node != x.Reader.Node
 	switch {
 	case record.Held(x.clock.Now()):
 		// Only a running sidecar renews the Lease.
 		health.State = locate.Active
 		health.Cause = ""
-	case health.State == locate.Unknown, record.Operation.Node != x.Reader.Node:
+	case health.State == locate.Unknown || isOtherNode:
 		// Nobody renews the Lease, and no active sidecar is known that would take it over.
 		health.State = locate.Down
 		health.Cause = "no sidecar is working on its operation in " + waits.Where(*record)
@@ -56,15 +57,15 @@ func (x *Explainer) sidecarHealth(node string, record *operations.Record) locate
 // observeSidecar adds the checks that the driver is connected and that a sidecar is running. record
 // is the object's recorded CreateVolume operation, or nil.
 func (x *Explainer) observeSidecar(expl *Explanation, health locate.Health, record *operations.Record) {
-	seen := x.Surroundings
-	if seen == nil || expl.Answer == AnswerNothing {
+	surroundings := x.Surroundings
+	if surroundings == nil || expl.Answer == AnswerNothing {
 		return
 	}
 
-	if seen.DriverErr != nil {
+	if surroundings.DriverErr != nil {
 		expl.Answer = AnswerNoDriver
-		expl.setCauseIfEmpty("the driver is not connected: " + seen.DriverErr.Error())
-		expl.addClusterCheck("DriverConnected", "the driver is connected", CheckFailed, seen.DriverErr.Error())
+		expl.setCauseIfEmpty("the driver is not connected: " + surroundings.DriverErr.Error())
+		expl.addClusterCheck("DriverConnected", "the driver is connected", CheckFailed, surroundings.DriverErr.Error())
 		expl.downgradeToUnknown("DriverCapable", "the driver cannot be asked for its capabilities")
 	}
 
@@ -79,8 +80,8 @@ func (x *Explainer) observeSidecar(expl *Explanation, health locate.Health, reco
 	switch {
 	case health.State == locate.Down:
 		expl.setCauseIfEmpty(health.Cause)
-	case seen.Pod != "":
-		expl.addNotef("The sidecar runs in pod %s.", seen.Pod)
+	case surroundings.Pod != "":
+		expl.addNotef("The sidecar runs in pod %s.", surroundings.Pod)
 	case record != nil && record.Held(x.clock.Now()):
 		expl.addNotef("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
 	}

@@ -99,7 +99,9 @@ func (inv *invocation) explainNamedObject(ctx context.Context) (query.Answer, er
 		return answer, err
 	}
 
-	if apierrors.IsForbidden(err) && inv.identity == nil && !inv.BesideSidecar {
+	// A user who supplies the driver's capabilities, or runs beside the sidecar, expects the full checks.
+	acceptsLimitedAnswer := inv.identity == nil && !inv.BesideSidecar
+	if apierrors.IsForbidden(err) && acceptsLimitedAnswer {
 		return inv.explainLimited(ctx, err)
 	}
 	if errors.Is(err, ErrNoObject) {

@@ -17,7 +17,7 @@ import (
 
 // explainVerdict sets the checks, the answer and the DeleteVolume request.
 func (x *Explainer) explainVerdict(expl *VolumeExplanation, verdict guard.Verdict) {
-	eligibilityGuards := expl.addDeletionChecks()
+	eligibilityGuardCount := expl.addDeletionChecks()
 
 	isOtherDriver := verdict.Guard.Type == guard.DriverMatches
 	if !isOtherDriver {
@@ -27,7 +27,8 @@ func (x *Explainer) explainVerdict(expl *VolumeExplanation, verdict guard.Verdic
 		}
 	}
 
-	isEligible := verdict.Passed >= eligibilityGuards
+	// Passed is the number of guards that came before the verdict.
+	isEligible := verdict.Passed >= eligibilityGuardCount
 	if isEligible {
 		canRequest := x.explainDeleteRequest(expl, verdict)
 		if !canRequest {
@@ -35,29 +36,32 @@ func (x *Explainer) explainVerdict(expl *VolumeExplanation, verdict guard.Verdic
 		}
 	}
 
-	// If no guard holds the volume, the type is empty and all checks pass.
-	expl.failAt(verdict.Guard.Type, fmt.Sprint(verdict.Cause))
+	if isHeldByGuard := verdict.Guard.Type != ""; isHeldByGuard {
+		expl.failAt(verdict.Guard.Type, fmt.Sprint(verdict.Cause))
+	} else {
+		expl.passAll()
+	}
 	x.setDeletionAnswer(expl, verdict)
 }
 
 // addDeletionChecks inserts the deleter's checks before those that e has already. Their order is:
 // the guards that decide whether the volume is eligible for deletion, the checks of the request,
 // and the remaining guards. It returns the number of guards in the first group.
-func (e *VolumeExplanation) addDeletionChecks() (eligibilityGuards int) {
+func (e *VolumeExplanation) addDeletionChecks() (eligibilityGuardCount int) {
 	// VolumeUnshared is the first of the remaining guards. It is among the checks of the request too,
 	// and must not be listed twice.
 	isVolumeUnshared := func(check provisioning.Check) bool { return check.Type == guard.VolumeUnshared }
 	guards := guard.Checks()
-	eligibilityGuards = slices.IndexFunc(guards, isVolumeUnshared)
+	eligibilityGuardCount = slices.IndexFunc(guards, isVolumeUnshared)
 	requestChecks := slices.DeleteFunc(provisioning.DeletionChecks(), isVolumeUnshared)
 
 	clusterChecks := e.Checks
 	e.Checks = nil
-	e.addStage(stageEligibility, guards[:eligibilityGuards]...)
+	e.addStage(stageEligibility, guards[:eligibilityGuardCount]...)
 	e.addStage(stageRequest, requestChecks...)
-	e.addStage(stageRequest, guards[eligibilityGuards:]...)
+	e.addStage(stageRequest, guards[eligibilityGuardCount:]...)
 	e.Checks = append(e.Checks, clusterChecks...)
-	return eligibilityGuards
+	return eligibilityGuardCount
 }
 
 // setDeletionAnswer sets the answer that follows from the verdict, and adds what happens next. In
@@ -84,8 +88,9 @@ func (x *Explainer) setDeletionAnswer(expl *VolumeExplanation, verdict guard.Ver
 	}
 }
 
-// explainDeleteRequest builds the DeleteVolume request, and reports whether that succeeded. If not,
-// it marks the check that failed.
+// explainDeleteRequest reports whether the deleter could build the DeleteVolume request. If so, it
+// stores the request if a call is expected. If not, it marks the check that failed, and sets the
+// answer or the status.
 func (x *Explainer) explainDeleteRequest(expl *VolumeExplanation, verdict guard.Verdict) bool {
 	facts := x.Reader.RequestFacts(expl.PV)
 	deletion, passed, err := provisioning.PlanDeletion(facts, x.Reader.Settings, x.Reader.Translator)

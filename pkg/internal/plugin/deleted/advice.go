@@ -222,7 +222,7 @@ func (a adviser) lastStep(p plan) string {
 	switch {
 	case p.request.restart && p.situation == claimBound:
 		return formatNames("Not Ready yet: pod[|s] %s.", podNames(a.rescue.startingPods()))
-	case p.request.repairs(p.volume):
+	case p.request.isRepairOf(p.volume):
 		return "PersistentVolume " + p.pv.Name + " is repaired."
 	case p.nodeLoss != "":
 		return "The PVC can be used only if the node returns with its disk. Deleting the PVC releases its volume again."

@@ -83,7 +83,7 @@ func (u *undeleter) serve(ctx context.Context, r request, protectErr, conflict e
 
 	u.reportReverted(res, r)
 	u.describeRelated(res, r, u.retained)
-	if u.recreated.Has(res.Volume) && !r.repairs(u.volumeByName(res.Volume)) {
+	if u.recreated.Has(res.Volume) && !r.isRepairOf(u.volumeByName(res.Volume)) {
 		res.notes = append(res.notes,
 			"PersistentVolume "+res.Volume+" was Terminating too, and has been recreated for the same volume.")
 	}
@@ -120,7 +120,7 @@ func (u *undeleter) attempt(ctx context.Context, r request, protectErr, conflict
 		return res, errNotRecreated
 	case isStillTerminating:
 		return res, fmt.Errorf("%w, because it changed while the command ran", errNotRecreated)
-	case r.repairs(p.volume):
+	case r.isRepairOf(p.volume):
 		// finishRepairs waits for the claim, and corrects the outcome if it isn't Bound.
 		res.plan = p
 		res.Outcome = outcomeBound

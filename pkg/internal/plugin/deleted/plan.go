@@ -73,7 +73,7 @@ func (s *snapshot) decide(r request) (plan, error) {
 
 	// These cases need no reservation: the PV has to be recreated, or Kubernetes binds the claim
 	// that a restart has created.
-	if p.situation == volumeTerminating || r.repairs(v) || p.isBackFromRestart() {
+	if p.situation == volumeTerminating || r.isRepairOf(v) || p.isBackFromRestart() {
 		return p, p.checkNode()
 	}
 
@@ -113,7 +113,8 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 	if risk := s.namespaceRisk(p.volume); risk != "" && givesAccess && !p.request.trustNamespace {
 		return p, untrustedNamespaceError(risk)
 	}
-	// Even an existing reservation is written again if it has annotations that reservePatch removes.
+	// Even an existing reservation is written again if the PV has AnnBoundByController, or has
+	// opted out of rebinding.
 	hasHarmfulAnnotation := metav1.HasAnnotation(p.pv.ObjectMeta, storagehelpers.AnnBoundByController) ||
 		rebind.Excluded(p.pv)
 	p.needsWrite = givesAccess || hasHarmfulAnnotation

@@ -22,8 +22,8 @@ type terminatingPV struct {
 }
 
 // protect sets Retain on all endangered volumes of the requests, and then recreates their
-// Terminating PVs. It returns the errors of recreating, by request. Errors of setting Retain are
-// left to attempt, which tries again.
+// Terminating PVs. It returns the errors of recreating or of reading the cluster afterwards, by
+// request. Errors of setting Retain are left to attempt, which tries again.
 func (u *undeleter) protect(ctx context.Context, requests []request, conflicts map[request]error) map[request]error {
 	// A Terminating PV can disappear at any moment, so this map keeps each one even if a later
 	// snapshot lacks it.
@@ -42,7 +42,7 @@ func (u *undeleter) protect(ctx context.Context, requests []request, conflicts m
 	for _, name := range slices.Sorted(maps.Keys(pending)) {
 		v := pending[name].volume
 		r := pending[name].request
-		isRefusedRepair := r.repairs(v) && conflicts[r] != nil
+		isRefusedRepair := r.isRepairOf(v) && conflicts[r] != nil
 		if guard.Retains(v.pv) && failures[r] == nil && !isRefusedRepair {
 			failures[r] = u.recreate(ctx, v, r)
 		}

@@ -31,14 +31,16 @@ var (
 	errNotRecreated = errors.New("the PersistentVolume is being deleted too, and was not recreated")
 	// errLeftMissing means that the old PV may be gone, and that the new one wasn't created.
 	errLeftMissing = errors.New("the PersistentVolume may be missing, because it could not be created again")
-	// errOldPVChanged means that another attempt is needed.
+	// errOldPVChanged means that another attempt is needed. The user sees its text only if all
+	// attempts fail.
 	errOldPVChanged = errors.New("the old PersistentVolume keeps changing")
 	// errNameTaken means that the old PV is gone, and that another PV is in the way.
 	errNameTaken = errors.New("another PersistentVolume has taken the name of the deleted one")
 )
 
 // recreate replaces the Terminating PV with a PV of the same name. With another name, the old PV
-// would stay Terminating, and a later deletion would leak the volume.
+// would stay Terminating, and a later deletion would leak the volume. It sets v.pv to the PV that
+// is to be copied or, in a dry run, to the PV as it would be afterwards.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 	v.pv = withPendingExpansion(v.pv, v.boundClaim)
 	if u.dryRun == dryRunNone {
@@ -57,7 +59,8 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 		return nil
 	}
 
-	// A signal that was held back ends the command before its report, so the outcome is printed here.
+	// Ctrl-C is held back until the swap ends. It then ends the command before its report, so the
+	// outcome is printed here.
 	release := u.holdSignals(ctx)
 	defer release()
 	if err := u.swap(ctx, v); err != nil {
@@ -82,7 +85,8 @@ func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
 // checkBeforeSwap returns an error if the old PV must not be removed, or if the new PV probably
 // couldn't be created.
 func (u *undeleter) checkBeforeSwap(ctx context.Context, v *volume, r request) error {
-	// Once a PV is left missing, no other PV that was named as pv/NAME is removed.
+	// Whatever has left one PV missing would probably do the same to the next, so no other PV that
+	// was named as pv/NAME is removed.
 	if u.hasLeftPVMissing && r.PV != "" {
 		return errors.New("another one could not be created again")
 	}
@@ -155,21 +159,21 @@ func (s *pvSwap) attempt(ctx context.Context) error {
 		return fmt.Errorf("%w: its finalizers could not be removed: %w", errNotRecreated, withAdministratorHint(err))
 	}
 	if apierrors.IsConflict(err) {
-		return s.inspectCurrentPV(ctx)
+		return s.resolveConflict(ctx)
 	}
 
 	// After any other response, even an error, the old PV may be gone. The create finds that out.
 	s.mayBeGone = true
 	err = s.undeleter.createSuccessor(ctx, s.old, dryRunNone)
 	if apierrors.IsAlreadyExists(err) {
-		return s.inspectCurrentPV(ctx)
+		return s.resolveConflict(ctx)
 	}
 	return err
 }
 
-// inspectCurrentPV reads the PV that was in the way of an attempt. It adopts a new PV, and prepares
+// resolveConflict reads the PV that was in the way of an attempt. It adopts a new PV, and prepares
 // the next attempt if the old PV is still there.
-func (s *pvSwap) inspectCurrentPV(ctx context.Context) error {
+func (s *pvSwap) resolveConflict(ctx context.Context) error {
 	current, err := readPV(ctx, s.undeleter.client, s.old.Name)
 	switch {
 	case err != nil:
@@ -213,6 +217,7 @@ func (s *pvSwap) adopt(ctx context.Context, newPV *corev1.PersistentVolume) erro
 		}
 	}
 
+	// This comes after the patch, because the data needs Retain whoever has the PV.
 	if claim := guard.ClaimOf(newPV); newPV.Spec.ClaimRef != nil && claim != guard.ClaimOf(s.old) {
 		return fmt.Errorf("%w. It has Retain, but belongs to PVC %s, whose pods can read and overwrite the data",
 			errNameTaken, claim)

@@ -33,7 +33,8 @@ const (
 	changeTemplate
 	// useOwnClaim is to give the volume a separate claim with --as-claim.
 	useOwnClaim
-	// reserveForRedeployment is to reserve the volumes now, and to redeploy in a new namespace.
+	// reserveForRedeployment is to reserve the volumes now, and to redeploy once the namespace has
+	// been recreated.
 	reserveForRedeployment
 	// restartManually is to replace the claims and stop the pods without --restart.
 	restartManually

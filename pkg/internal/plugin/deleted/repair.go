@@ -25,9 +25,9 @@ import (
 const (
 	// annPreResize on a PV is the capacity that the binder gives to the PV's claim.
 	annPreResize = "volume.alpha.kubernetes.io/pre-resize-capacity"
-	// annResync is changed on a Lost claim, because the binder would otherwise not look at the claim
-	// for up to 15 seconds. With this project's prefix, the sidecar and explain would take it for a
-	// misspelled setting.
+	// annResync is changed on a Lost claim, because the binder would otherwise not look at the
+	// claim for up to 15 seconds. It deliberately has no prefix, because the sidecar and explain
+	// would take an unknown key with this project's prefix for a misspelled setting.
 	annResync = "resync-requested"
 	// resyncInterval is how often annResync is changed, because one change can come too early.
 	resyncInterval = 200 * time.Millisecond
@@ -41,9 +41,9 @@ var (
 	errDeletedAgain = errors.New("it was deleted again. Stop whatever deletes it, such as a GitOps tool")
 )
 
-// repairs reports whether the request begins or finishes a repair of the volume, which may be nil.
+// isRepairOf reports whether the request begins or finishes a repair of the volume, which may be nil.
 // Only pv/NAME does, because the name of a claim asks for an earlier volume of that claim.
-func (r request) repairs(v *volume) bool {
+func (r request) isRepairOf(v *volume) bool {
 	if v == nil || v.boundClaim == nil {
 		return false
 	}
@@ -56,19 +56,25 @@ func (r request) repairs(v *volume) bool {
 	mayBeInDoubt := v.receipt().To != "" && !guard.Retains(v.pv)
 	wasRecreated := v.pv.Annotations[wellknown.AnnFirstCreated] != "" && !mayBeInDoubt
 	wasDeleted := v.pv.DeletionTimestamp != nil || wasRecreated
-	return wasDeleted && v.repairHazard() == "" && v.nodeLoss == ""
+	if !wasDeleted {
+		return false
+	}
+
+	isSafeToRecreate := v.repairHazard() == ""
+	isNodeLost := v.nodeLoss != ""
+	return isSafeToRecreate && !isNodeLost
 }
 
 // recreates reports whether the volume has a Terminating PV that the request should replace, either
 // as a repair or because its claim was deleted too.
 func (r request) recreates(v *volume) bool {
-	awaitsRepair := r.repairs(v) && v.pv.DeletionTimestamp != nil
+	awaitsRepair := r.isRepairOf(v) && v.pv.DeletionTimestamp != nil
 	return awaitsRepair || v.isTerminatingButIntact()
 }
 
 // finishRepairs waits until the claim of each repair is Bound, and corrects the result if it isn't.
 func (u *undeleter) finishRepairs(ctx context.Context, results []*result) {
-	isRepair := func(res *result) bool { return res.plan.request.repairs(res.plan.volume) }
+	isRepair := func(res *result) bool { return res.plan.request.isRepairOf(res.plan.volume) }
 	for _, res := range filter(results, isRepair) {
 		r := res.plan.request
 		err := u.awaitBinding(ctx, res.plan)
@@ -78,7 +84,7 @@ func (u *undeleter) finishRepairs(ctx context.Context, results []*result) {
 			res.Outcome = outcomeFailed
 			res.conclude(fmt.Errorf("the PersistentVolume was recreated, but %w. "+
 				"Keep the PVC and its pods, and run the command again", err))
-		case !r.repairs(u.volumeByName(r.PV)):
+		case !r.isRepairOf(u.volumeByName(r.PV)):
 			// The claim was deleted meanwhile, so its volume needs an ordinary rescue.
 			rescued := u.serveAll(ctx, []request{r}, nil)
 			*res = *rescued[0]
@@ -114,13 +120,15 @@ func (u *undeleter) awaitBinding(ctx context.Context, p plan) error {
 type bindingWait struct {
 	undeleter *undeleter
 	plan      plan
-	// mayBecomeLost reports that the claim can look Bound while the binder is about to make it Lost.
-	// One change of the claim makes that write of the binder fail.
+	// mayBecomeLost reports that the claim can look Bound while the binder is about to make it
+	// Lost. If the claim is changed once, the binder's write has an outdated resourceVersion, and
+	// fails.
 	mayBecomeLost bool
 }
 
-// poll reports whether the wait is over, and prompts the binder if it isn't. Its error is either
-// errDeletedAgain or that of a read.
+// poll reports whether the wait is over. Until then it prompts the binder, and once the claim is
+// Bound it removes the temporary annotations. Its error is either errDeletedAgain or that of a
+// read.
 func (w *bindingWait) poll(ctx context.Context) (done bool, err error) {
 	u := w.undeleter
 	v, err := u.rereadVolume(ctx, w.plan.volume)
@@ -129,10 +137,10 @@ func (w *bindingWait) poll(ctx context.Context) (done bool, err error) {
 	}
 
 	switch r := w.plan.request; {
-	case !r.repairs(v):
+	case !r.isRepairOf(v):
 		// The claim seems to be deleted, and the caller needs a snapshot that shows that too.
 		err := u.readAgain(ctx)
-		return !r.repairs(u.volumeByName(w.plan.pv.Name)), err
+		return !r.isRepairOf(u.volumeByName(w.plan.pv.Name)), err
 	case v.pv.DeletionTimestamp != nil:
 		return false, errDeletedAgain
 	case v.pv.Status.Phase != corev1.VolumeBound:
@@ -154,7 +162,7 @@ func (w *bindingWait) poll(ctx context.Context) (done bool, err error) {
 func (u *undeleter) rereadVolume(ctx context.Context, v *volume) (*volume, error) {
 	pv, err := readPV(ctx, u.client, v.pv.Name)
 	if pv == nil || guard.ClaimOf(pv) != v.claimKey {
-		return nil, err
+		return nil, err // The error is nil unless the read has failed.
 	}
 
 	list := u.client.CoreV1().PersistentVolumeClaims(v.claimKey.Namespace).List

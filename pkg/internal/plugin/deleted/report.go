@@ -43,7 +43,8 @@ func (u *undeleter) newReport(flags request, results []*result) undeleteReport {
 		report.Notes = appendNew(report.Notes, res.notes...)
 	}
 
-	// Data that wasn't found may be on a PV without a claimRef, unless this is the wrong cluster.
+	// Data that wasn't found may be on a PV without a claimRef, unless this is the wrong cluster,
+	// as a claim with another UID than the one in the command suggests.
 	mayMissData := flags.all || slices.ContainsFunc(results, (*result).lacksVolume)
 	isForOtherCluster := slices.ContainsFunc(results, func(res *result) bool { return errors.Is(res.err, errOtherUID) })
 	if mayMissData && !isForOtherCluster {
@@ -52,7 +53,8 @@ func (u *undeleter) newReport(flags request, results []*result) undeleteReport {
 	return report
 }
 
-// addAdvice adds the advice and the notes for the adviser's namespace, and completes its results.
+// addAdvice adds the advice and the notes for the adviser's namespace, and fills in the Cause or
+// Next of its results. It must be called only once for each adviser.
 func (r *undeleteReport) addAdvice(a adviser, advice []string) {
 	r.advice = appendNew(r.advice, advice...)
 

@@ -90,8 +90,9 @@ func (u *undeleter) confirmInTime(ctx context.Context, p plan) (doubt string) {
 	return p.safety.doubt
 }
 
-// finishReservation creates the claim of --as-claim, or else checks that no other volume was
-// reserved for the name in the meantime.
+// finishReservation creates the claim of --as-claim. Otherwise, if pv/NAME chose among several
+// volumes and no claim asks for this one, it checks that no other volume was reserved for the name
+// in the meantime.
 func (u *undeleter) finishReservation(ctx context.Context, p plan) error {
 	if p.createsClaim() {
 		return u.createOwnClaim(ctx, p)

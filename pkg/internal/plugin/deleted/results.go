@@ -167,7 +167,7 @@ const hasRetainAdvice = " has the reclaim policy Retain, which keeps its data. "
 // noteRetain records that a volume of the requested name has Retain.
 func (r *result) noteRetain(v *volume, req request) {
 	switch {
-	case req.repairs(v):
+	case req.isRepairOf(v):
 		r.notes = append(r.notes, "A repaired PersistentVolume keeps the reclaim policy Retain. If it had Delete, set its "+
 			"spec.persistentVolumeReclaimPolicy to that only once the repair has succeeded. "+
 			"Deleting the PVC then erases the data.")

@@ -11,8 +11,8 @@ import (
 )
 
 // A mutating webhook or policy can turn Retain back into Delete while the write still succeeds.
-// This file reports such a reverted write. The command doesn't stop because of it, since a
-// reservation is then the only way to keep the volume.
+// This file reports such a reverted write. It must not keep the command from making a reservation,
+// which is then the only way to keep the volume.
 
 // isReverted reports whether the volume lacks Retain although this command has written it.
 func (s *snapshot) isReverted(v *volume) bool {

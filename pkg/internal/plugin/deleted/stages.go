@@ -8,8 +8,8 @@ import (
 )
 
 // stage is one part of --restart. It returns the step that the plan needs to get through that part,
-// or the zero step if the plan needs none. This file has the stages in the order in which a claim
-// passes them, and step.go runs them.
+// or the zero step if the plan needs none. This file has the stages except stopPods, and step.go
+// decides their order.
 type stage func(plan) step
 
 // retainEndangered sets Retain on a volume of the plan's name that only a pod keeps from being erased.

@@ -123,7 +123,8 @@ func (r *rescue) hasWrongUID() bool {
 // next decides the next step.
 func (r *rescue) next(input restartInput) step {
 	// A pod can stop and a delete delay can end at any moment, so the data is protected first, even
-	// if the restart is then refused. Only a wrong UID forbids these writes.
+	// if the restart is then refused. A wrong UID forbids all these writes. A plan with another
+	// restartErr can still get Retain, but no reservation.
 	if !r.hasWrongUID() {
 		if s := firstStep(r.plans, r.retainEndangered, r.endCountdown); s.action != stop {
 			return s
