@@ -26,6 +26,9 @@ func (x *Explainer) explainRebind(
 	ctx context.Context, expl *ClaimExplanation, class *storagev1.StorageClass,
 ) (isExplained bool, err error) {
 	claim := expl.Claim
+
+	// IsWaiting is true for any claim that is neither bound nor being deleted, even if it names a
+	// volume in spec.volumeName.
 	if !rebind.Applies(x.Reader.Settings, class) || !rebind.IsWaiting(claim) {
 		return false, nil
 	}
@@ -55,6 +58,8 @@ func (x *Explainer) explainRebind(
 	}
 
 	if decision.Action == rebind.Provision {
+		// IsPending is narrower than IsWaiting: it excludes a claim that names its volume. Such a
+		// claim has no choice among earlier volumes, so the note doesn't apply.
 		if len(decision.PassedOver) == 0 && rebind.IsPending(claim) {
 			expl.addWideNotef("No volume of StorageClass %s is left from an earlier PVC of this name.", class.Name)
 		}
@@ -81,23 +86,30 @@ func (e *ClaimExplanation) setRebindAnswer() {
 	decision := e.rebindDecision
 	e.addStage(stageEligibility, checkEarlierVolumeFits)
 
-	switch {
-	case decision.NeedsNamespace:
-		// The decision depends on the age of the namespace, which the user may not read.
+	if decision.NeedsNamespace {
+		// The decision depends on the age of the namespace. DecideRebind leaves NeedsNamespace set
+		// only if it could not read the namespace, so e.namespaceErr is not nil.
 		e.passAll()
 		e.downgradeToUnknown(checkEarlierVolumeFits.Type, e.namespaceErr.Error())
 		e.Answer = answerUnknown
-	case decision.Action == rebind.AwaitUser:
+		return
+	}
+	if decision.Action == rebind.AwaitUser {
 		// Somebody has to choose a volume or correct an object.
 		e.failAt(checkEarlierVolumeFits.Type, decision.Cause.Error())
 		e.Answer = AnswerRefuse
-	case decision.Action == rebind.AwaitHandover:
+		return
+	}
+	if decision.Action == rebind.AwaitHandover {
 		// kube-controller-manager may still choose another volume.
 		e.passAll()
 		e.Answer = AnswerNothing
-	default:
-		e.passAll()
-		e.Answer = answerRebind
-		e.addNotef("It gets PersistentVolume %s, with the data of the earlier PVC of this name.", decision.PV.Name)
+		return
 	}
+
+	// This is the ordinary outcome: the claim gets the earlier volume, either now (Bind) or after
+	// kube-controller-manager has done its part (AwaitRelease and AwaitBinding).
+	e.passAll()
+	e.Answer = answerRebind
+	e.addNotef("It gets PersistentVolume %s, with the data of the earlier PVC of this name.", decision.PV.Name)
 }

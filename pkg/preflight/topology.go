@@ -36,27 +36,39 @@ func (s Settings) topologyProblem(class *storagev1.StorageClass, facts Facts) cl
 		}
 	}
 	if facts.missingNodeLabels != "" {
-		// This is certain even with unknown capabilities: the keys show that the driver has topology.
+		// The driver has registered topology keys in CSINode objects, which shows that it supports
+		// topology. So this problem is certain even if the driver's capabilities are unknown.
 		return classProblem{
 			checkType: checkTypeNodes,
 			text:      "no Node has the driver's topology keys as labels: " + facts.missingNodeLabels,
 		}
 	}
 
-	mayOmitTopology := s.topologyOptional && len(class.AllowedTopologies) == 0
-	var fault, remedy string
-	switch {
-	case facts.Nodes == 0:
-		fault = "is not registered on any node"
-		remedy = "start its node plugin"
-	case facts.noTopologyKeys && !mayOmitTopology:
-		fault = "is registered without topology keys"
-		remedy = "add --topology-optional, for classes without allowedTopologies"
-	default:
+	fault, remedy := s.registrationFault(class, facts)
+	if fault == "" {
 		return classProblem{}
 	}
+	return s.judgeRegistrationFault(fault, remedy, facts)
+}
 
-	// The nodes provide no topology, which matters only if the driver supports topology.
+// registrationFault says why the driver's registration on nodes provides no topology for the class,
+// and what to do about it. fault continues a sentence that begins with "the driver". Both results are
+// empty if there is no fault.
+func (s Settings) registrationFault(class *storagev1.StorageClass, facts Facts) (fault, remedy string) {
+	if facts.Nodes == 0 {
+		return "is not registered on any node", "start its node plugin"
+	}
+
+	mayOmitTopology := s.topologyOptional && len(class.AllowedTopologies) == 0
+	if facts.noTopologyKeys && !mayOmitTopology {
+		return "is registered without topology keys", "add --topology-optional, for classes without allowedTopologies"
+	}
+	return "", ""
+}
+
+// judgeRegistrationFault turns a result of registrationFault into a certain problem, an unconfirmed
+// problem, or the zero value. The fault matters only if the driver supports topology.
+func (s Settings) judgeRegistrationFault(fault, remedy string, facts Facts) classProblem {
 	if !s.CapabilitiesUnknown {
 		return classProblem{
 			checkType: checkTypeNodes,
@@ -64,6 +76,8 @@ func (s Settings) topologyProblem(class *storagev1.StorageClass, facts Facts) cl
 		}
 	}
 	if facts.worksWithoutTopology {
+		// The running pods have shown that the driver needs no topology: their leader has recorded
+		// that in its Lease, or they have provisioned a volume without node affinity.
 		return classProblem{}
 	}
 	return classProblem{

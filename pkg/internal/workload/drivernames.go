@@ -31,15 +31,22 @@ func NamedBy(container *corev1.Container, drivers sets.Set[string]) sets.Set[str
 // DriversWithLease returns the possible names of the driver whose leader Lease has the given name.
 // The result is empty if the driver's name cannot be recovered.
 func (w *Workload) DriversWithLease(leaseName string) []string {
+	// The name of a Lease has a "-" for each character of the driver's name that is not a letter or
+	// digit. So the Lease "csi-example-com" may belong to "csi.example.com" or to "csi-example.com".
+	// Only a name without "-" is certain to be the driver's name unchanged.
 	if !strings.Contains(leaseName, "-") {
 		return []string{leaseName}
 	}
 
-	// A "-" in the name of a Lease may stand for a ".", so the driver's name counts only as the pod
-	// spec spells it. A word that merely repeats the name of the Lease does not count.
-	return slices.DeleteFunc(wordsInPodSpec(&w.Pod.Spec), func(word string) bool {
-		return word == leaseName || election.LeaseName(word) != leaseName
-	})
+	// Otherwise, the driver's name counts only as the pod spec spells it. A word that merely repeats
+	// the name of the Lease does not count.
+	var drivers []string
+	for _, word := range wordsInPodSpec(&w.Pod.Spec) {
+		if word != leaseName && election.LeaseName(word) == leaseName {
+			drivers = append(drivers, word)
+		}
+	}
+	return drivers
 }
 
 // wordsInPodSpec returns the words of all containers, and those in the paths of hostPath volumes.

@@ -13,24 +13,29 @@ import (
 // Assign sets the Driver, or else the Candidates, of each sidecar, and returns all drivers. others
 // are the drivers that the caller knows from claims and PersistentVolumes.
 func (inv *Inventory) Assign(others ...string) sets.Set[string] {
-	// Each command passes different others. The known drivers leave them out, so that all commands
-	// agree on whether the cluster has only one driver.
-	withClass := inv.driversWithClass()
-	known := withClass.Union(inv.Registered).Delete(NoDriver)
-	all := known.Clone().Insert(others...).Delete(NoDriver)
+	// Each command passes different others. fromCluster leaves them out, so that all commands agree
+	// on whether the cluster has only one driver.
+	fromClasses := inv.driversWithClass()
+	fromCluster := fromClasses.Union(inv.Registered).Delete(NoDriver)
+	fromAnySource := fromCluster.Clone().Insert(others...).Delete(NoDriver)
 
+	// Evidence comes before any guess. A sidecar's Leases can reveal a driver that no other object
+	// names. That driver joins fromCluster and fromAnySource, so the remaining sidecars can match it.
 	for _, sidecar := range inv.Sidecars {
-		inv.assignByEvidence(sidecar, all)
+		inv.assignByEvidence(sidecar, fromAnySource)
 		if sidecar.Driver != "" {
-			all.Insert(sidecar.Driver)
-			known.Insert(sidecar.Driver)
+			fromAnySource.Insert(sidecar.Driver)
+			fromCluster.Insert(sidecar.Driver)
 		}
 	}
 
-	inv.guessByLeaseNamespace(all)
-	inv.guessAmongLeaderless(withClass)
-	inv.guessOnlyDriver(known)
-	return all
+	// The order of the guesses matters, because a sidecar keeps the first candidates that it gets.
+	// A leader Lease in the sidecar's Lease namespace links it to a driver, whereas the mere lack of a
+	// leader doesn't. The last guess only settles candidates that the first two have left.
+	inv.guessByLeaseNamespace(fromAnySource)
+	inv.guessAmongLeaderless(fromClasses)
+	inv.guessOnlyDriver(fromCluster)
+	return fromAnySource
 }
 
 // driversWithClass returns the CSI drivers that have a StorageClass.
@@ -60,7 +65,8 @@ func (inv *Inventory) guessByLeaseNamespace(drivers sets.Set[string]) {
 		hasLeaseHere := func(driver string) bool {
 			return slices.ContainsFunc(currentLeases(inv.leaderLeases(driver)), isInNamespace)
 		}
-		inv.eliminate(sidecars, drivers, "no other sidecar can hold its leader lease", hasLeaseHere)
+		proposeCandidates(sidecars, drivers, hasLeaseHere)
+		inv.acceptUncontestedCandidates(sidecars, "no other sidecar can hold its leader lease")
 	}
 }
 
@@ -73,10 +79,11 @@ func (inv *Inventory) guessAmongLeaderless(drivers sets.Set[string]) {
 		mayBeInstalled := inv.Registered.Has(driver) || len(inv.Registered) == 0
 		return mayBeInstalled && !hasLeader
 	}
-	inv.eliminate(inv.Sidecars, drivers, "every other driver already has a sidecar", needsSidecar)
+	proposeCandidates(inv.Sidecars, drivers, needsSidecar)
+	inv.acceptUncontestedCandidates(inv.Sidecars, "every other driver already has a sidecar")
 }
 
-// guessOnlyDriver handles a cluster with a single driver. Elimination assigns nothing if several
+// guessOnlyDriver handles a cluster with a single driver. The other guesses assign nothing if several
 // sidecars have that driver as their candidate, but there is no other driver for them to serve.
 func (inv *Inventory) guessOnlyDriver(known sets.Set[string]) {
 	if len(known) != 1 || !inv.sawAllDrivers() {
@@ -94,42 +101,56 @@ func (inv *Inventory) sawAllDrivers() bool {
 	return inv.ClassesErr == nil && inv.RegisteredErr == nil
 }
 
-// eliminate gives candidates to the sidecars that have neither a driver nor candidates. The
-// candidates are the drivers that fit, and that none of these sidecars serves or has as a candidate
-// yet. A sidecar gets its only candidate as its driver if no other sidecar has that candidate too.
-func (inv *Inventory) eliminate(
-	sidecars []*Deployed, drivers sets.Set[string], evidence string, fits func(driver string) bool,
-) {
+// proposeCandidates gives candidates to the sidecars that need a guess and have no candidates yet.
+// The candidates are the drivers that fit, and that none of these sidecars served or had as a
+// candidate before the call.
+func proposeCandidates(sidecars []*Deployed, drivers sets.Set[string], fits func(driver string) bool) {
 	free := drivers.Clone()
-	var unassigned []*Deployed
 	for _, sidecar := range sidecars {
 		free.Delete(sidecar.Driver)
 		free.Delete(sidecar.Candidates...)
-		// A sidecar whose Lease is set serves none of these drivers.
-		if sidecar.Driver == "" && sidecar.Lease == nil {
-			unassigned = append(unassigned, sidecar)
-		}
 	}
 
 	doesNotFit := func(driver string) bool { return !fits(driver) }
-	contenders := map[string]int{} // how many sidecars have each driver as a candidate
-	for _, sidecar := range unassigned {
-		if len(sidecar.Candidates) == 0 {
+	for _, sidecar := range sidecars {
+		if sidecar.needsGuess() && len(sidecar.Candidates) == 0 {
 			sidecar.Candidates = slices.DeleteFunc(sets.List(free), doesNotFit)
 		}
+	}
+}
+
+// acceptUncontestedCandidates makes a sidecar's only candidate its driver, unless another of these
+// sidecars has that candidate too. evidence tells the user the reason for the guess.
+func (inv *Inventory) acceptUncontestedCandidates(sidecars []*Deployed, evidence string) {
+	if inv.Err() != nil {
+		return // A sidecar that could not be listed may have the same candidate.
+	}
+
+	var unassigned []*Deployed
+	contenders := map[string]int{} // how many sidecars have each driver as a candidate
+	for _, sidecar := range sidecars {
+		if !sidecar.needsGuess() {
+			continue
+		}
+		unassigned = append(unassigned, sidecar)
 		for _, driver := range sidecar.Candidates {
 			contenders[driver]++
 		}
 	}
 
-	if inv.Err() != nil {
-		return // A sidecar that could not be listed may have the same candidate.
-	}
 	for _, sidecar := range unassigned {
 		if len(sidecar.Candidates) == 1 && contenders[sidecar.Candidates[0]] == 1 {
 			sidecar.acceptOnlyCandidate(evidence)
 		}
 	}
+}
+
+// needsGuess reports whether the sidecar's driver is unknown, and may be one of the known drivers.
+func (d *Deployed) needsGuess() bool {
+	// d.Lease is set only if the sidecar's pods hold or held a leader Lease that belongs to no known
+	// driver. The sidecar serves the driver of that Lease, so any guess would be wrong.
+	servesUnnamedDriver := d.Lease != nil
+	return d.Driver == "" && !servesUnnamedDriver
 }
 
 // acceptOnlyCandidate makes the sidecar's only candidate its driver, and marks that as a guess.
@@ -142,6 +163,9 @@ func (d *Deployed) acceptOnlyCandidate(evidence string) {
 
 // Identify sets the Driver, or else the Candidates, of a sidecar that the caller has read itself.
 // It adds the sidecar to the inventory if it is missing there, and calls Assign.
+//
+// Afterward, Evidence says what Driver rests on, but Guessed may be false for a guess. Candidates
+// has a meaning only if Driver is empty.
 func (inv *Inventory) Identify(sidecar *Deployed) {
 	listed := inv.findOrAdd(sidecar)
 	drivers := sets.List(inv.Assign())
@@ -150,12 +174,14 @@ func (inv *Inventory) Identify(sidecar *Deployed) {
 	sidecar.Evidence = listed.Evidence
 	sidecar.Candidates = listed.Candidates
 	sidecar.Lease = listed.Lease
-	if sidecar.Driver != "" || sidecar.Lease != nil {
+	if !sidecar.needsGuess() {
 		return
 	}
 
 	switch {
 	case len(drivers) == 1 && inv.sawAllDrivers():
+		// Unlike guessOnlyDriver, this also covers a sidecar without candidates, such as a second
+		// workload of a driver that already has a sidecar.
 		sidecar.Driver = drivers[0]
 		sidecar.Evidence = "the cluster has no other driver"
 	case len(sidecar.Candidates) == 0:

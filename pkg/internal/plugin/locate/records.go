@@ -23,9 +23,9 @@ import (
 // This file interprets records. A record is a Lease in which the sidecar stores an operation, that
 // is, its CreateVolume request for one claim, until the volume has a PersistentVolume.
 
-// Described returns the operation of a record, and never nil. If the sidecar cannot replay the
-// record, for example because it is a copy from a backup, the operation has only the names that can
-// be read, and no request.
+// Described returns the operation that a record describes, and never nil. If the sidecar cannot
+// replay the record, for example because it is a copy from a backup, the result is a partial
+// operation: it has only the names that can be read, and no request.
 func Described(record operations.Record) *operations.Operation {
 	if record.Operation != nil {
 		return record.Operation
@@ -37,8 +37,9 @@ func Described(record operations.Record) *operations.Operation {
 	return op
 }
 
-// HasVolume reports whether pv, which may be nil, is the PersistentVolume of the operation's volume.
-// current is the present topology of the operation's node, or nil if that is unknown.
+// HasVolume reports whether pv stands for the volume that op creates: pv has the volume's name, and
+// belongs neither to another CSI driver nor to another node. It is false for a nil pv. current is the
+// present topology of the operation's node, or nil if that is unknown.
 func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *csi.Topology) bool {
 	if pv == nil || pv.Name != op.VolumeName {
 		return false
@@ -50,8 +51,10 @@ func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *c
 	// In node deployment, a PersistentVolume of that name may have the volume of another node. The
 	// topology of the operation's node decides, either as it was recorded or as it is at present.
 	var topologies []*csi.Topology
-	if recorded := op.Request.GetAccessibilityRequirements().GetPreferred(); len(recorded) > 0 {
-		topologies = append(topologies, recorded[0])
+	if preferred := op.Request.GetAccessibilityRequirements().GetPreferred(); len(preferred) > 0 {
+		// In a request for a selected node, the first preferred topology contains that node. Outside
+		// node deployment, op.Node is empty, and OnOtherNode ignores the topology.
+		topologies = append(topologies, preferred[0])
 	}
 	if current != nil {
 		topologies = append(topologies, current)
@@ -63,39 +66,41 @@ func HasVolume(pv *corev1.PersistentVolume, op *operations.Operation, current *c
 	settings := provisioning.Settings{Driver: op.Driver}
 	translator := options.NewTranslator(klog.Logger{})
 	for _, topology := range topologies {
-		if !intree.OnOtherNode(settings, translator, pv, op.Node, topology) {
+		mayBeOnOperationNode := !intree.OnOtherNode(settings, translator, pv, op.Node, topology)
+		if mayBeOnOperationNode {
 			return true
 		}
 	}
 	return false
 }
 
-// IsSaved reports whether the operation's volume has a PersistentVolume. It reads that
-// PersistentVolume and, if necessary, the operation's node.
+// IsSaved reports whether a PersistentVolume exists for the volume that op creates, as HasVolume
+// defines it. It reads that PersistentVolume and, if necessary, the operation's node. With an error,
+// the result is false and the answer is unknown.
 func IsSaved(ctx context.Context, client kubernetes.Interface, op *operations.Operation) (bool, error) {
 	if op.VolumeName == "" {
 		return false, nil
 	}
 	reader := &lookup.Reader{Client: client}
 	pv, err := reader.PV(ctx, op.VolumeName)
-	savedByRecord := HasVolume(pv, op, nil)
 	if err != nil || pv == nil {
-		return savedByRecord, err
+		return false, err
 	}
+	matchesRecord := HasVolume(pv, op, nil)
 
 	// The node's present topology matters only if another node may have provisioned the volume.
 	settings := provisioning.Settings{Driver: op.Driver}
 	if op.Node == "" || settings.MadeOn(pv, op.Node) {
-		return savedByRecord, nil
+		return matchesRecord, nil
 	}
 
 	node, err := client.CoreV1().Nodes().Get(ctx, op.Node, metav1.GetOptions{})
 	switch {
 	case err == nil:
 		return HasVolume(pv, op, &csi.Topology{Segments: node.Labels}), nil
-	case savedByRecord || apierrors.IsNotFound(err):
+	case matchesRecord || apierrors.IsNotFound(err):
 		// The record alone answers the question, or the node is gone and can add nothing.
-		return savedByRecord, nil
+		return matchesRecord, nil
 	}
 	return false, fmt.Errorf("check whether node %s can reach PersistentVolume %s: %w", op.Node, pv.Name, err)
 }

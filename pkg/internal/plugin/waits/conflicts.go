@@ -69,7 +69,10 @@ func (c *Cluster) conflictFindings(s scope) ([]Finding, sets.Set[*corev1.Pod]) {
 	sorted := slices.SortedFunc(maps.Keys(candidates), func(a, b *corev1.Pod) int {
 		return compareKeys(KeyOf(a), KeyOf(b))
 	})
-	conflicts, _ := c.findConflicts(sorted) // The provider of Cluster.Nodes already has this error.
+
+	// The only possible error is from reading c.Nodes. follow.Reader, which does that read, collects
+	// the error in its field Err, where the command finds it.
+	conflicts, _ := c.findConflicts(sorted)
 
 	var findings []Finding
 	podsWithConflict := sets.New[*corev1.Pod]()
@@ -187,11 +190,18 @@ func (c Conflict) describe() string {
 	return cause
 }
 
-// isLikelyEmptyBeside reports whether m got a new volume after the other PVC, which got an existing
-// volume, had been created. Any other volume is likely to have data.
+// isLikelyEmptyBeside reports whether m's volume is probably empty, while the other has the data.
+// That takes three conditions:
+//   - m's volume was provisioned for m's PVC.
+//   - The other PVC got an existing volume.
+//   - m's volume is no older than the other PVC.
+//
+// Any other volume is likely to have data.
 func (m Mount) isLikelyEmptyBeside(other Mount) bool {
-	predatesOtherClaim := CreatedAt(m.PV).Before(other.Claim.CreationTimestamp.Time)
-	return m.wasProvisionedForClaim() && !other.wasProvisionedForClaim() && !predatesOtherClaim
+	hasNewVolume := m.wasProvisionedForClaim()
+	otherHasExistingVolume := !other.wasProvisionedForClaim()
+	wasCreatedSinceOtherClaim := CreatedAt(m.PV).Compare(other.Claim.CreationTimestamp.Time) >= 0
+	return hasNewVolume && otherHasExistingVolume && wasCreatedSinceOtherClaim
 }
 
 // wasProvisionedForClaim reports whether the volume was created for this PVC, and didn't exist
@@ -207,12 +217,16 @@ func (m Mount) wasProvisionedForClaim() bool {
 }
 
 // mountToReport returns the mount under whose PVC a survey reports the conflict. It prefers a CSI
-// volume to any other, and then the newer volume. found is false if neither has the scope's driver.
+// volume to any other, and then the newer volume. found is false only if the scope is limited to a
+// driver, and neither volume belongs to that driver.
 func (c Conflict) mountToReport(s scope) (_ Mount, found bool) {
 	for _, mount := range []Mount{c.Newer, c.Older} {
 		if driver := locate.VolumeDriver(mount.PV); driver != locate.NoDriver && s.hasDriver(driver) {
 			return mount, true
 		}
 	}
-	return c.Newer, s.driver == ""
+
+	// A survey of all drivers reports the conflict even if neither volume has a CSI driver.
+	coversAllDrivers := s.driver == ""
+	return c.Newer, coversAllDrivers
 }
