@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=d6812391826121a718d4d2fec052110fac0a5907
+baseline=2be2391d24dcdd56d43c4a3b718029de3af0458d
 
 # Unlike -e, --batch-check tells a missing commit from an error of git.
 found=missing
