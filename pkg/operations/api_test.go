@@ -190,7 +190,7 @@ func (a *api) content() map[string]string {
 			content[name] = ""
 			continue
 		}
-		op, err := operationIn(lease)
+		op, err := Reader{}.operationIn(lease)
 		if err != nil {
 			content[name] = "?"
 			continue

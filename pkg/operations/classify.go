@@ -92,7 +92,12 @@ func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Ti
 
 // decode returns the operation in the Lease, or an error if it cannot be replayed.
 func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
-	op, err := operationIn(lease)
+	return n.decodeWith(Reader{}, lease)
+}
+
+// decodeWith is like decode, with the limit of a Reader.
+func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation, error) {
+	op, err := reader.operationIn(lease)
 	switch {
 	case err != nil:
 		return Operation{}, err

@@ -2,6 +2,7 @@ package operations
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/base64"
 	"encoding/json"
@@ -35,6 +36,8 @@ const (
 var (
 	// errTooLarge means that an operation does not fit into an annotation.
 	errTooLarge = errors.New("the operation is too large for an annotation")
+	// errLongRequest means that a compressed request expands to more than the limit.
+	errLongRequest = errors.New("the request is too long")
 	// ErrOtherLease means that the operation was written to another Lease. This one is a copy, for instance from a backup: the
 	// operation may have ended long ago, or belong to another cluster.
 	ErrOtherLease = errors.New("the operation was written into a Lease with another UID")
@@ -132,6 +135,11 @@ func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
 
 // Decode is the reverse of Encode. The error is ErrOtherLease if the text was written for a Lease with another UID.
 func Decode(text string, lease types.UID) (Operation, error) {
+	return Reader{}.decode(text, lease)
+}
+
+// decode is like Decode, but returns an operation without a Request if that exceeds the Reader's limit.
+func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 	var h header
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return Operation{}, fmt.Errorf("the operation is not valid JSON: %w", err)
@@ -146,16 +154,20 @@ func Decode(text string, lease types.UID) (Operation, error) {
 	if err := unmarshalStrict([]byte(text), &w); err != nil {
 		return Operation{}, fmt.Errorf("decode the operation: %w", err)
 	}
-	request := []byte(w.Request)
-	if w.Compressed != nil {
-		var err error
-		if request, err = decompress(w.Compressed); err != nil {
-			return Operation{}, fmt.Errorf("decompress the CreateVolume request: %w", err)
-		}
-	}
 	op := w.Operation
 	op.Secrets = volume.SecretRefs(w.Secrets)
+
+	request := []byte(w.Request)
 	var err error
+	if w.Compressed != nil {
+		request, err = decompress(w.Compressed, cmp.Or(r.MaxRequestBytes, maxRequestBytes))
+	}
+	if errors.Is(err, errLongRequest) && r.MaxRequestBytes > 0 {
+		return op, op.validate()
+	}
+	if err != nil {
+		return Operation{}, fmt.Errorf("decompress the CreateVolume request: %w", err)
+	}
 	if op.Request, err = unmarshalRequest(request); err != nil {
 		return Operation{}, fmt.Errorf("decode the CreateVolume request: %w", err)
 	}
@@ -181,7 +193,7 @@ func (op Operation) validate() error {
 			errs = append(errs, fmt.Errorf("the operation has no %s", field.name))
 		}
 	}
-	if op.Request.GetName() != op.VolumeName {
+	if op.Request != nil && op.Request.GetName() != op.VolumeName {
 		errs = append(errs, fmt.Errorf("the request is for volume %q, the operation for volume %q", op.Request.GetName(), op.VolumeName))
 	}
 	return errors.Join(errs...)
@@ -208,17 +220,17 @@ func compress(text []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-func decompress(data []byte) ([]byte, error) {
+func decompress(data []byte, limit int) ([]byte, error) {
 	r, err := gzip.NewReader(bytes.NewReader(data))
 	if err != nil {
 		return nil, err
 	}
-	text, err := io.ReadAll(io.LimitReader(r, maxRequestBytes+1))
+	text, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(text) > maxRequestBytes {
-		return nil, fmt.Errorf("longer than %d bytes", maxRequestBytes)
+	if len(text) > limit {
+		return nil, fmt.Errorf("%w: longer than %d bytes", errLongRequest, limit)
 	}
 	return text, nil
 }

@@ -107,8 +107,8 @@ func recordedUID(lease *coordinationv1.Lease) types.UID {
 }
 
 // operationIn decodes the record in the Lease.
-func operationIn(lease *coordinationv1.Lease) (Operation, error) {
-	return Decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
+func (r Reader) operationIn(lease *coordinationv1.Lease) (Operation, error) {
+	return r.decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
 }
 
 // withPlaceholder returns the record in the Lease as content has it.

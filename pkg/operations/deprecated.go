@@ -5,8 +5,10 @@ import (
 	"context"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
+	coordinationclient "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/klog/v2"
 )
 
@@ -56,4 +58,18 @@ func (s *Store) Check(ctx context.Context, claim types.UID) error {
 	lease, err := s.do(ctx, r)
 	s.handle(klog.FromContext(ctx), r, lease, err)
 	return cmp.Or(s.Stopped(claim), err)
+}
+
+// ListByLabel is Reader.ListByLabel without a limit.
+//
+// Deprecated: Use a Reader, which can bound the memory that the Leases of other namespaces take.
+func ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, driver string) ([]Record, error) {
+	return Reader{}.ListByLabel(ctx, client, driver)
+}
+
+// RecordsOf is Reader.RecordsOf without a limit.
+//
+// Deprecated: Use a Reader, which can bound the memory that the Leases of other namespaces take.
+func RecordsOf(leases []*coordinationv1.Lease) []Record {
+	return Reader{}.RecordsOf(leases)
 }

@@ -28,6 +28,8 @@ type Record struct {
 	Err       error
 	// Forgotten is set if an administrator ended the operation and the holder of the Lease has not noticed it yet.
 	Forgotten bool
+	// RequestOmitted is set if the Operation has no Request, because that exceeds Reader.MaxRequestBytes.
+	RequestOmitted bool
 }
 
 // Since returns when the operation was recorded or taken over, zero if unknown.
@@ -63,9 +65,23 @@ func (r Record) RenewedWithin() time.Duration {
 	return max(renewEvery, declared-renewalGrace)
 }
 
-// List returns the Leases that contain an operation, sorted by number. It only reads. Of cfg it needs Leases, LeaseName, Driver and Node.
+// Reader reads records without changing them. The zero value opens every record that a sidecar can store.
+type Reader struct {
+	// MaxRequestBytes, if set, limits the JSON to which a compressed request may expand. An operation
+	// with a longer request has no Request. This is for a caller who reads Leases that anybody may have
+	// written: a small Lease can expand to megabytes.
+	MaxRequestBytes int
+}
+
+// List is Reader.List without a limit.
 func List(ctx context.Context, cfg Config) ([]Record, error) {
+	return Reader{}.List(ctx, cfg)
+}
+
+// List returns the Leases that contain an operation, sorted by number. Of cfg it needs Leases, LeaseName, Driver and Node.
+func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
 	n := cfg.names()
+	decode := func(lease *coordinationv1.Lease) (Operation, error) { return n.decodeWith(r, lease) }
 	leases, _, err := findLeases(ctx, cfg.Leases, n)
 	if err != nil {
 		return nil, err
@@ -76,14 +92,14 @@ func List(ctx context.Context, cfg Config) ([]Record, error) {
 		if lease.Annotations[wellknown.AnnOperation] == "" || !n.owns(lease) {
 			continue
 		}
-		records = append(records, newRecord(lease, n.decode))
+		records = append(records, newRecord(lease, decode))
 	}
 	return records, nil
 }
 
 // ListByLabel returns the operations of a driver on all nodes, sorted by namespace and Lease. An empty driver means all
 // drivers. The client may be one for all namespaces.
-func ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, driver string) ([]Record, error) {
+func (r Reader) ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, driver string) ([]Record, error) {
 	selector := wellknown.LabelOperationsOf
 	if driver != "" {
 		selector = names{driver: driver}.selector()
@@ -95,7 +111,7 @@ func ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, 
 	var records []Record
 	for i := range leases {
 		if leases[i].Annotations[wellknown.AnnOperation] != "" {
-			records = append(records, newRecord(&leases[i], decodeAny))
+			records = append(records, newRecord(&leases[i], r.decodeAny))
 		}
 	}
 	slices.SortFunc(records, func(a, b Record) int {
@@ -112,13 +128,14 @@ func newRecord(lease *coordinationv1.Lease, decode func(*coordinationv1.Lease) (
 	op, err := decode(lease)
 	if record.Err = err; err == nil {
 		record.Operation = &op
+		record.RequestOmitted = op.Request == nil
 	}
 	return record
 }
 
 // decodeAny decodes the operation of any driver and node. Only the operation names them: labels may have hashes.
-func decodeAny(lease *coordinationv1.Lease) (Operation, error) {
-	op, err := operationIn(lease)
+func (r Reader) decodeAny(lease *coordinationv1.Lease) (Operation, error) {
+	op, err := r.operationIn(lease)
 	if err != nil {
 		return Operation{}, err
 	}
@@ -126,7 +143,7 @@ func decodeAny(lease *coordinationv1.Lease) (Operation, error) {
 	if !n.owns(lease) {
 		return Operation{}, fmt.Errorf("the operation belongs to driver %q and node %q, but the Lease does not", op.Driver, op.Node)
 	}
-	return n.decode(lease)
+	return n.decodeWith(r, lease)
 }
 
 const (

@@ -7,11 +7,11 @@ import (
 )
 
 // RecordsOf is ListByLabel for Leases that the caller has read, in their order.
-func RecordsOf(leases []*coordinationv1.Lease) []Record {
+func (r Reader) RecordsOf(leases []*coordinationv1.Lease) []Record {
 	var records []Record
 	for _, lease := range leases {
 		if _, ours := lease.Labels[wellknown.LabelOperationsOf]; ours && lease.Annotations[wellknown.AnnOperation] != "" {
-			records = append(records, newRecord(lease, decodeAny))
+			records = append(records, newRecord(lease, r.decodeAny))
 		}
 	}
 	return records

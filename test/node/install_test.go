@@ -97,7 +97,7 @@ func TestInstallAndDiagnose(t *testing.T) {
 		shell.Values["POD"] = i.leader(t) // each pod's driver has its own volumes
 		// While the record of the claim is still there, the command operations prints a table without the driver's name.
 		await.Eventually(t, "the record of the operation is cleared", func(ctx context.Context) (bool, error) {
-			records, err := operations.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
+			records, err := operations.Reader{}.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
 			return len(records) == 0, err
 		})
 		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.Yes, preflight.Yes)
