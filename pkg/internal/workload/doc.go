@@ -16,6 +16,7 @@
 //
 // # Whether the sidecar runs
 //
+//   - account.go asks which permissions its service account has.
 //   - owner.go finds the pods of a workload, and the workload of a pod.
 //   - fault.go finds what keeps the sidecar of a pod from working.
 //   - mounts.go finds the volume with the driver's socket, and the containers that share it.

@@ -36,20 +36,32 @@ type resolver struct {
 	env           *Environment
 	readConfigMap configMapReader
 	pod           *corev1.Pod
+	// configMaps has the results of readConfigMap by name.
+	configMaps map[string]configMapResult
+}
+
+type configMapResult struct {
+	configMap *corev1.ConfigMap
+	err       error
 }
 
 // readEnvironment returns the environment of a container. As in the kubelet, envFrom comes first, a
-// later variable overrides an earlier one, and a value can refer to earlier variables.
+// later variable overrides an earlier one, and a value can refer to earlier variables. It stops as
+// soon as the result is too large.
 func readEnvironment(readConfigMap configMapReader, pod *corev1.Pod, container *corev1.Container) *Environment {
 	r := resolver{
 		env:           &Environment{values: map[string]string{}, unknown: map[string]error{}},
 		readConfigMap: readConfigMap,
 		pod:           pod,
+		configMaps:    map[string]configMapResult{},
 	}
 	for _, source := range container.EnvFrom {
 		r.addSource(source)
 	}
 	for _, variable := range container.Env {
+		if r.env.isTooLarge() {
+			break
+		}
 		r.addVariable(variable)
 	}
 	return r.env
@@ -64,6 +76,10 @@ func (r resolver) addSource(source corev1.EnvFromSource) {
 		return
 	}
 	for key, value := range data {
+		r.env.size += len(source.Prefix) + len(key)
+		if r.env.isTooLarge() {
+			return
+		}
 		r.env.values[source.Prefix+key] = value
 	}
 }
@@ -71,6 +87,7 @@ func (r resolver) addSource(source corev1.EnvFromSource) {
 // addVariable sets a variable, or notes that its value is unknown. Either replaces an earlier
 // variable of the same name.
 func (r resolver) addVariable(variable corev1.EnvVar) {
+	r.env.size += len(variable.Name)
 	value, err := r.variableValue(variable)
 	if errors.Is(err, errNotSet) {
 		return // An earlier variable of the same name keeps its value.
@@ -138,7 +155,7 @@ func (r resolver) configMapValue(ref *corev1.ConfigMapKeySelector) (string, erro
 
 // configMapData returns the data of a ConfigMap. An optional one that does not exist counts as empty.
 func (r resolver) configMapData(name string, optional *bool) (map[string]string, error) {
-	configMap, err := r.readConfigMap(name)
+	configMap, err := r.configMap(name)
 	switch {
 	case err == nil:
 		return configMap.Data, nil
@@ -148,6 +165,19 @@ func (r resolver) configMapData(name string, optional *bool) (map[string]string,
 		return map[string]string{}, nil
 	}
 	return nil, fmt.Errorf("the ConfigMap %s %w", name, errMissing)
+}
+
+// configMap reads a ConfigMap only once, however many variables refer to it.
+func (r resolver) configMap(name string) (*corev1.ConfigMap, error) {
+	result, isRead := r.configMaps[name]
+	if !isRead {
+		if len(r.configMaps) == maxSources {
+			return nil, fmt.Errorf("the container refers to more than %d ConfigMaps", maxSources)
+		}
+		result.configMap, result.err = r.readConfigMap(name)
+		r.configMaps[name] = result
+	}
+	return result.configMap, result.err
 }
 
 // downwardAPIField returns the field of the pod that a fieldRef selects. It returns an error for a
@@ -165,7 +195,7 @@ func downwardAPIField(pod *corev1.Pod, path string) (string, error) {
 	case "metadata.annotations":
 		return pod.Annotations[key], nil
 	case "spec.serviceAccountName":
-		return serviceAccountOf(pod), nil
+		return AccountOf(pod).Name, nil
 	case "spec.nodeName":
 		return cmp.Or(pod.Spec.NodeName, placeholderNodeName), nil
 	case "status.podIP":

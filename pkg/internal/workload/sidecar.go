@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,16 +58,22 @@ func newSidecar(pod *corev1.Pod, containerName string, readConfigMap configMapRe
 	if err != nil {
 		return nil, err
 	}
+	if len(container.EnvFrom) > maxSources {
+		return nil, fmt.Errorf("container %s: %w", container.Name, errTooLarge)
+	}
 
 	sidecar := &Sidecar{
 		Pod:            pod,
 		Container:      container,
 		Namespace:      pod.Namespace,
-		ServiceAccount: serviceAccountOf(pod),
+		ServiceAccount: AccountOf(pod).Name,
 		Env:            readEnvironment(readConfigMap, pod, container),
 	}
 	for _, arg := range args {
 		sidecar.Args = append(sidecar.Args, sidecar.Env.expand(arg))
+	}
+	if sidecar.Env.isTooLarge() {
+		return nil, fmt.Errorf("container %s: %w", container.Name, errTooLarge)
 	}
 	return sidecar, nil
 }
@@ -114,14 +119,9 @@ func (s *Sidecar) MayBeEmbedded() bool {
 	return !hasUsualImage(container) && !looksStandalone
 }
 
-// serviceAccountOf returns the name of the pod's service account.
-func serviceAccountOf(pod *corev1.Pod) string {
-	return cmp.Or(pod.Spec.ServiceAccountName, "default")
-}
-
 // User returns the user name under which the API server knows the sidecar's service account.
 func (s *Sidecar) User() string {
-	return "system:serviceaccount:" + s.Namespace + ":" + s.ServiceAccount
+	return s.account().user()
 }
 
 // May asks the API server, with a SubjectAccessReview, whether the sidecar's service account has a
@@ -129,21 +129,9 @@ func (s *Sidecar) User() string {
 func (s *Sidecar) May(
 	ctx context.Context, client kubernetes.Interface, permission authorizationv1.ResourceAttributes,
 ) (bool, error) {
-	review := &authorizationv1.SubjectAccessReview{
-		Spec: authorizationv1.SubjectAccessReviewSpec{
-			ResourceAttributes: &permission,
-			User:               s.User(),
-			Groups: []string{
-				"system:serviceaccounts",
-				"system:serviceaccounts:" + s.Namespace,
-				"system:authenticated",
-			},
-		},
-	}
+	return s.account().May(ctx, client, permission)
+}
 
-	result, err := client.AuthorizationV1().SubjectAccessReviews().Create(ctx, review, metav1.CreateOptions{})
-	if err != nil {
-		return false, err
-	}
-	return result.Status.Allowed, nil
+func (s *Sidecar) account() Account {
+	return Account{Namespace: s.Namespace, Name: s.ServiceAccount}
 }
