@@ -196,6 +196,7 @@ func (p *program) runQuery(q query.Command) int {
 	o := q.Shared()
 	name := displayName(p.args[0]) + " " + o.Name
 	o.Connection.AsKubectl = true
+	query.RememberCommands()
 	var f options.Findings
 	q.ValidateArgs(&f)
 	o.ValidateShared(&f)

@@ -93,7 +93,7 @@ func (x *Explainer) applicationHint(ctx context.Context, key types.NamespacedNam
 		}
 		for _, ref := range podAndOwnerRefs(pod) {
 			if ref.Name == key.Name {
-				explainCommand := hint.Plugin("explain " + ref.Arg() + " -n " + key.Namespace)
+				explainCommand := hint.Plugin("explain %s/%s -n %s", ref.Kind.Arg(), ref.Name, key.Namespace)
 				suggestion = fmt.Sprintf("a %s has this name: run %s", ref.Kind, explainCommand)
 			}
 		}

@@ -99,6 +99,12 @@ func (x *Explainer) explainResume(ctx context.Context, expl *ClaimExplanation, o
 
 	expl.addNotef("The operation stays recorded in %s until the driver rejects it or the PersistentVolume is saved.",
 		waits.Where(record))
+	if record.RequestOmitted {
+		expl.passAll()
+		expl.Answer = AnswerResume
+		expl.addNotef("Its request is too large to be read by this command.")
+		return
+	}
 	plan := x.planNextCall(ctx, expl, op)
 	if plan == nil {
 		expl.passAll()

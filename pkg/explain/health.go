@@ -71,10 +71,10 @@ func (x *Explainer) observeSidecar(expl *Explanation, health locate.Health, reco
 
 	expl.addClusterCheck("SidecarRunning", "a sidecar of the driver is active",
 		resultOfState[health.State], health.Cause)
-	if health.Kubectl != "" {
-		expl.addNotef("Next, run %s", hint.Command("kubectl "+health.Kubectl))
-	} else if health.Check != "" {
-		expl.addNotef("To list all missing permissions, run %s", hint.Plugin(health.Check))
+	if !health.Kubectl.IsZero() {
+		expl.addNotef("Next, run %s", hint.Command(health.Kubectl))
+	} else if !health.Check.IsZero() {
+		expl.addNotef("To list all missing permissions, run %s", hint.Command(health.Check))
 	}
 
 	switch {

@@ -174,9 +174,9 @@ func (r reportJSON) withVolume(expl *VolumeExplanation) (reportJSON, error) {
 	r.Object = reportObject{Kind: "PersistentVolume", Name: expl.PV.Name, UID: expl.PV.UID}
 	r.setExplanation(expl.Explanation)
 
-	r.Undelete = query.CommandLine(expl.undeleteCommand)
+	r.Undelete = query.CommandLineOf(expl.undeleteCommand)
 	for _, undoCommand := range expl.undoCommands {
-		r.Undo = append(r.Undo, query.CommandLine(undoCommand))
+		r.Undo = append(r.Undo, query.CommandLineOf(undoCommand))
 	}
 
 	if action, isChanged := finalizerActions[expl.Finalizer]; isChanged {

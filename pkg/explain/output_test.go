@@ -27,6 +27,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
+// The plugin does this before it runs a command, and these tests print answers without one.
+func init() { query.RememberCommands() }
+
 // fixedCluster is a read-only API server. It has objects by resource, with names that are unique across namespaces.
 type fixedCluster map[string][]metav1.Object
 

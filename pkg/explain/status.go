@@ -98,7 +98,7 @@ func (e *Explanation) setStatusFromWait(wait waits.Wait) {
 	// HeldBy names a PersistentVolume whose stuck deletion is the root of the wait.
 	if wait.HeldBy != "" {
 		e.addNotef("If that deletion never ends, see docs/data-loss.md#a-deletion-never-ends in the manual. "+
-			"Next, run %s", hint.Plugin("explain pv/"+wait.HeldBy))
+			"Next, run %s", hint.Plugin("explain pv/%s", wait.HeldBy))
 	}
 }
 

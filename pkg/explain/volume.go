@@ -34,10 +34,10 @@ type VolumeExplanation struct {
 
 	// undoCommands are the kubectl commands that bring the data back: a patch, and two that create a
 	// claim. They make none of the checks of the command undelete, so the table doesn't show them.
-	undoCommands []string
-	// undeleteCommand is the plugin's command that brings the data back. It is empty if that command
+	undoCommands []hint.Line
+	// undeleteCommand is the plugin's command that brings the data back. It is zero if that command
 	// would refuse the volume.
-	undeleteCommand string
+	undeleteCommand hint.Line
 }
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. Like
@@ -231,6 +231,6 @@ func (x *Explainer) noteRetention(ctx context.Context, expl *VolumeExplanation) 
 	case isBound && expl.Status == StatusIdle:
 		claimRef := pv.Spec.ClaimRef
 		expl.addNotef("Deleting the PVC can erase the data. To see when, run %s",
-			hint.Plugin("explain -n "+hint.Word(claimRef.Namespace)+" "+hint.Word(claimRef.Name)))
+			hint.Plugin("explain -n %s %s", claimRef.Namespace, claimRef.Name))
 	}
 }

@@ -56,7 +56,7 @@ func (x *Explainer) addUndoAdvice(
 	expl.undeleteCommand = x.undeleteCommandFor(pv, requester)
 	patchCommand := remedy.ClaimInScript(pv, requester)
 	createCommands := remedy.CreateClaim(undo.ClaimFor(pv, claimRef.Name))
-	expl.undoCommands = append([]string{patchCommand}, createCommands...)
+	expl.undoCommands = append([]hint.Line{patchCommand}, createCommands...)
 
 	if requester == nil {
 		expl.noteRequestsFromOtherNamespaces(pv, facts)
@@ -98,12 +98,12 @@ func (x *Explainer) noteLostNode(ctx context.Context, expl *VolumeExplanation) b
 	return true
 }
 
-// undeleteCommandFor returns the undelete command for a released volume, or "" if that command
+// undeleteCommandFor returns the undelete command for a released volume, or no command if undelete
 // would refuse the volume. requester is the claim that requests the volume, or nil.
-func (x *Explainer) undeleteCommandFor(pv *corev1.PersistentVolume, requester *corev1.PersistentVolumeClaim) string {
+func (x *Explainer) undeleteCommandFor(pv *corev1.PersistentVolume, requester *corev1.PersistentVolumeClaim) hint.Line {
 	claimRef := pv.Spec.ClaimRef
 	if x.Surroundings == nil || claimRef == nil {
-		return ""
+		return hint.Line{}
 	}
 
 	isBeingDeleted := pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv)
@@ -112,7 +112,7 @@ func (x *Explainer) undeleteCommandFor(pv *corev1.PersistentVolume, requester *c
 	// which the host erases together with the claim.
 	isStandIn := retention.IsStandIn(pv)
 	if isBeingDeleted || isRequestedUnderOtherName || isStandIn {
-		return ""
+		return hint.Line{}
 	}
 	return remedy.UndeleteVolumes(pv.Name)
 }

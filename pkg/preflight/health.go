@@ -48,9 +48,9 @@ func (r *Report) addHealth(effect impact, prefix string, health locate.Health) {
 
 	// The command is appended afterward so that only the check has it. The verdict's reason must
 	// stay on one line for scripts.
-	if health.Kubectl != "" {
+	if !health.Kubectl.IsZero() {
 		added := &r.Checks[len(r.Checks)-1]
-		added.Message += ". Run " + hint.Command("kubectl "+health.Kubectl)
+		added.Message += ". Run " + hint.Command(health.Kubectl)
 	}
 }
 

@@ -18,8 +18,8 @@ type checkAnswer struct {
 	Serving *Answer `json:"serving,omitempty"`
 
 	// printRightsCommand is the command line that prints the missing permissions as manifests. It
-	// is empty if that command would print none of them.
-	printRightsCommand string
+	// is zero if that command would print none of them.
+	printRightsCommand hint.Line
 	// deletionRows has a row for each StorageClass: its name, and what deleting a new PVC does.
 	deletionRows [][]string
 	// inSidecarContainer means that the command runs in the container of the sidecar.
@@ -67,7 +67,7 @@ func (a checkAnswer) writeVerdicts(page *query.Page) {
 
 // writeNextSteps suggests the commands that the user may want to run next.
 func (a checkAnswer) writeNextSteps(page *query.Page) {
-	if a.printRightsCommand != "" {
+	if !a.printRightsCommand.IsZero() {
 		page.Textf("To print the missing RBAC permissions as manifests, run %s", hint.Command(a.printRightsCommand))
 	}
 

@@ -16,6 +16,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
+// The plugin does this before it runs a command, and these tests print answers without one.
+func init() { query.RememberCommands() }
+
 func TestOutput(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*Settings, *Facts){
@@ -43,7 +46,7 @@ func TestOutput(t *testing.T) {
 		a.Evaluate(s, f)
 		a.Serving, a.deletionRows = new(servingAnswer(s, f, a.Works)), a.checkRetention(s, f)
 		if f.lacksLeaseRole() {
-			a.printRightsCommand = hint.PluginName + " check statefulset/controller -n ns --print-rights"
+			a.printRightsCommand = hint.Spell(hint.PluginName + " check statefulset/controller -n ns --print-rights")
 		}
 		page := query.Page{Terminal: 80}
 		a.WriteTable(&page, name == "wide")

@@ -4,7 +4,6 @@ package preflight
 // print permissions that the sidecar lacks.
 
 import (
-	"fmt"
 	"slices"
 
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -14,36 +13,38 @@ import (
 )
 
 // printRightsCommand returns the command line that prints manifests with the missing permissions.
-// It returns "" if those manifests would grant nothing that the sidecar lacks.
-func (c *command) printRightsCommand(settings Settings, facts Facts) string {
+// It returns no command if those manifests would grant nothing that the sidecar lacks.
+func (c *command) printRightsCommand(settings Settings, facts Facts) hint.Line {
 	if settings.deployed == nil {
-		return "" // Both flags need a workload.
+		return hint.Line{} // Both flags need a workload.
 	}
 	classes := classesOf(settings.Driver, facts.Classes)
 	manifestsHelp := facts.lacksLeaseRole() || facts.lacksAnyOf(classRules(classes, settings.deleteDelay))
 	if !manifestsHelp {
-		return ""
+		return hint.Line{}
 	}
 
-	flag := "--print-rights"
-	if len(classes) == 0 {
-		flag = "--print-role" // --print-rights fails for a driver without classes.
+	line := hint.Spell(hint.PluginName+" check %s/%s -n %s",
+		c.workload.Kind.Arg(), c.workload.Name, settings.Sidecar.Namespace)
+	if len(classes) > 0 {
+		line = line.Add(" --print-rights")
+	} else {
+		line = line.Add(" --print-role") // --print-rights fails for a driver without classes.
 	}
-	line := fmt.Sprintf("%s check %s -n %s %s", hint.PluginName, c.workload.Arg(), settings.Sidecar.Namespace, flag)
 
 	// Repeat those of the user's flags that affect the manifests.
 	if c.container != "" {
-		line += " -c " + c.container
+		line = line.Add(" -c %s", c.container)
 	}
 	if settings.Driver != settings.deployed.Driver {
 		// The driver wasn't inferred from the cluster, so the user has named it or its socket.
-		line += " --driver=" + hint.Word(settings.Driver)
+		line = line.AddValue(" --driver=", settings.Driver)
 	}
 	if c.IsSet("leader-election-namespace") {
-		line += " --leader-election-namespace=" + settings.Namespace
+		line = line.Add(" --leader-election-namespace=%s", settings.Namespace)
 	}
 	if settings.deleteDelayOverridden {
-		line += " --delete-delay=" + delay.Format(settings.deleteDelay)
+		line = line.AddValue(" --delete-delay=", delay.Format(settings.deleteDelay))
 	}
 	return line
 }

@@ -14,3 +14,9 @@ func RecreateWith(bytes int64) string {
 	}
 	return RecreateLarger + binary
 }
+
+// PrintRights returns the command with which an event tells an administrator to get missing RBAC
+// rules. The sidecar doesn't know its workload, so the command has placeholders.
+func PrintRights() Line {
+	return Spell(PluginName + " check deploy/NAME -n NAMESPACE --print-rights")
+}

@@ -1,6 +1,13 @@
-// Package hint formats the shell commands that events, errors and the plugin suggest. They are all marked in the same way,
-// so that the plugin can find them in a message and print each on a line of its own. It also has the advice
-// that the plugin must recognize in an event.
+// Package hint formats the shell commands that events, errors and the plugin suggest. events.go has the
+// advice that the plugin must recognize in an event.
+//
+// An administrator pastes these commands, and the sentences around them quote tenants and drivers.
+// Two rules keep those apart:
+//
+//   - A command is a Line, which can be made only of constants, valid names and quoted words
+//     (line.go).
+//   - The plugin presents a command as its advice only if this process has spelled it (spelled.go).
+//     Anybody can write the backquotes with which a command is marked in a sentence (this file).
 package hint
 
 import (
@@ -12,19 +19,19 @@ import (
 // PluginName is how the manual runs the kubectl plugin.
 const PluginName = "kubectl csi-provisioner"
 
-// Command marks a shell command for use in a sentence. It uses backquotes, because a patch contains both other kinds of quotes.
-func Command(command string) string { return "`" + command + "`" }
+// Command marks a shell command for use in a sentence. It uses backquotes, because a patch contains
+// both other kinds of quotes.
+func Command(line Line) string { return "`" + Bare(line) + "`" }
 
-// Plugin is like Command for the kubectl plugin with the given arguments.
-func Plugin(arguments string) string { return Command(PluginName + " " + arguments) }
+// Plugin is like Command for the kubectl plugin. Its parameters are those of Spell.
+func Plugin(arguments constant, names ...string) string {
+	return Command(Spell(PluginName+" "+arguments, names...))
+}
 
-var markedCommand = regexp.MustCompile(MarkedCommand)
+// markedCommand matches a result of Command. Drivers put other things in backquotes.
+var markedCommand = regexp.MustCompile("`kubectl [^`]*`")
 
-// MarkedCommand is the pattern of a result of Command. Its group is the command itself. Drivers put
-// other things in backquotes.
-const MarkedCommand = "`(kubectl [^`]*)`"
-
-// FindCommands returns where each marked command in the text begins and ends.
+// FindCommands returns where each marked command in the text begins and ends, whoever has written it.
 func FindCommands(text string) [][]int { return markedCommand.FindAllStringIndex(text, -1) }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)

@@ -89,17 +89,26 @@ func (f connectionFlags) addTo(line string) string {
 	})
 }
 
-// addToMarked adds the flags to each command in a text that hint.Command has marked with backquotes.
+// addToMarked adds the flags to each command of ours in a text, and leaves all else as it is.
 func (f connectionFlags) addToMarked(text string) string {
-	return markedCommand.ReplaceAllStringFunc(text, func(marked string) string {
-		command := markedCommandIn(marked)
-		return strings.Replace(marked, command, f.addTo(command), 1)
-	})
+	var completed strings.Builder
+	for _, part := range splitAtAdvice(text) {
+		completed.WriteString(part.prose)
+		if part.command != "" {
+			completed.WriteString("`" + f.addTo(part.command) + "`")
+		}
+	}
+	return completed.String()
 }
 
 // CommandLine is a field of an answer that consists of one shell command. Like a marked command in a
 // sentence, it gets the user's connection flags when it is printed.
 type CommandLine string
+
+// CommandLineOf returns the field for a command. It is empty for the zero Line.
+func CommandLineOf(line hint.Line) CommandLine {
+	return CommandLine(hint.Bare(line))
+}
 
 // commandLineTag begins a marshaled CommandLine: the opening quote, and an escaped slash. That escape
 // is valid JSON, but the encoder itself never writes it, so no other string begins with it.

@@ -38,7 +38,7 @@ func TestCommandsCarryTheConnectionFlags(t *testing.T) {
 		{"--as=u", "kubectl get ns a || kubectl create ns a", "kubectl get ns a --as=u || kubectl create ns a --as=u"},
 		{"--as=u", `echo 'a'\''| kubectl b' | kubectl create -f -`, `echo 'a'\''| kubectl b' | kubectl create -f - --as=u`},
 	} {
-		if got := withFlags(t, strings.Fields(tc.flags)...).NewPage().Command(CommandLine(tc.command)); got != tc.want {
+		if got := withFlags(t, strings.Fields(tc.flags)...).NewPage().complete(tc.command); got != tc.want {
 			t.Errorf("with %s: got %s, want %s", tc.flags, got, tc.want)
 		}
 	}
@@ -58,7 +58,7 @@ func (a advice) WriteTable(p *Page, _ bool) {
 
 func TestEveryFormatCarriesTheConnectionFlags(t *testing.T) {
 	t.Parallel()
-	a := advice{"Run " + hint.Plugin("status") + ".", hint.PluginName + " status", []string{"kubectl is missing", "/path", "a `word`", `"\/`}}
+	a := advice{"Run " + hint.Plugin("status") + ".", CommandLineOf(hint.Spell(hint.PluginName + " status")), []string{"kubectl is missing", "/path", "a `word`", `"\/`}}
 	for format, want := range map[string]int{OutputTable: 3, OutputJSON: 2, OutputYAML: 2} {
 		o := withFlags(t, "--context=a  b", "-o", format)
 		o.Program = "./plugin"

@@ -15,7 +15,8 @@
 //   - page.go lays out lines and paragraphs, and table.go lays out tables.
 //   - text.go escapes control characters and splits text into words.
 //   - shorten.go cuts a long message down to one line.
-//   - commandline.go adds the user's connection flags to the commands that an Answer suggests.
+//   - advice.go tells the commands that an Answer suggests from those that it only quotes.
+//   - commandline.go adds the user's connection flags to the suggested commands.
 //
 // # Arguments and the driver
 //

@@ -5,16 +5,22 @@ import (
 	"strings"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // TextWidth is the maximum length of the lines of a paragraph.
 const TextWidth = 110
 
+// maxProseBytes is the length to which the text between two commands is cut. It is several times that
+// of the longest event, whereas many fields that a tenant can write have no limit.
+const maxProseBytes = 8 << 10
+
 // Page collects an answer as text for people. Parts of an answer come from drivers and tenants, so
-// all methods escape control characters with Visible. The zero value is a page for a pipe.
+// all methods escape control characters with Visible, and cut overlong text. The zero value is a page
+// for a pipe.
 //
-// A sentence may suggest a shell command, which hint.Command marks with backquotes. Paragraphs and
-// tables complete such a marked command as the method Command does.
+// A sentence may suggest a shell command, which hint.Command marks with backquotes. If this process has
+// spelled that command, it is completed as the method Command does. Otherwise it stays text.
 type Page struct {
 	// Terminal is the width of the terminal. It is 0 without a terminal, and each row of a table then
 	// stays on one line, so that grep can find it.
@@ -34,9 +40,17 @@ func (o *Base) NewPage() *Page {
 }
 
 // Command returns a command as the user has to type it: with the user's connection flags, and with
-// the name by which the user has called this program.
+// the name by which the user has called this program. It returns "" unless the command is a result of
+// CommandLineOf.
 func (p *Page) Command(command CommandLine) string {
-	return hint.AsCalled(p.connection.addTo(string(command)), p.Program)
+	if !hint.IsSpelled(string(command)) {
+		return ""
+	}
+	return p.complete(string(command))
+}
+
+func (p *Page) complete(command string) string {
+	return hint.AsCalled(p.connection.addTo(command), p.Program)
 }
 
 // String returns all that was added to the page.
@@ -46,12 +60,19 @@ func (p *Page) String() string {
 
 // Linef adds one line that is never wrapped, such as the result of Command.
 func (p *Page) Linef(format string, args ...any) {
-	p.out.WriteString(Visible(fmt.Sprintf(format, args...)) + "\n")
+	var line strings.Builder
+	for _, part := range splitAtAdvice(fmt.Sprintf(format, args...)) {
+		line.WriteString(unmark(text.Cut(part.prose, maxProseBytes)))
+		if part.command != "" {
+			line.WriteString("`" + p.complete(part.command) + "`")
+		}
+	}
+	p.writeLine(line.String())
 }
 
 // Lines adds text that this program has laid out already, and keeps its line breaks.
-func (p *Page) Lines(text string) {
-	for line := range strings.Lines(text) {
+func (p *Page) Lines(lines string) {
+	for line := range strings.Lines(lines) {
 		p.Linef("%s", strings.TrimSuffix(line, "\n"))
 	}
 }
@@ -68,12 +89,15 @@ func (p *Page) Textf(format string, args ...any) {
 
 // Labeled adds a paragraph after a label, which may consist only of spaces. Further lines are
 // indented by the width of the label.
-func (p *Page) Labeled(label, text string) {
-	width := TextWidth
-	if p.Terminal != 0 {
-		width = min(p.Terminal, TextWidth)
+func (p *Page) Labeled(label, paragraph string) {
+	p.wrap(text.Cut(label, maxCellBytes), paragraph, p.paragraphWidth())
+}
+
+func (p *Page) paragraphWidth() int {
+	if p.Terminal == 0 {
+		return TextWidth
 	}
-	p.wrap(label, text, width)
+	return min(p.Terminal, TextWidth)
 }
 
 // WriteWarnings adds a paragraph for each warning. Unless wide is set, it shows only the first ten.
@@ -88,37 +112,60 @@ func WriteWarnings(p *Page, warnings []string, wide bool) {
 	}
 }
 
-// wrap adds the label and the text, and breaks lines between words. Each marked command gets a line
-// of its own, so that it can be pasted. A word that is too long for a line is not broken.
-func (p *Page) wrap(label, text string, width int) {
+// WriteList adds a paragraph that is never cut. It is for a list of any length whose items are the
+// names of existing objects.
+func WriteList(p *Page, paragraph string) {
+	p.wrapProse("", paragraph, p.paragraphWidth())
+}
+
+// wrap adds the label and the text, and breaks lines between words. Each command of ours gets a line
+// of its own, so that it can be pasted.
+func (p *Page) wrap(label, paragraph string, width int) {
 	indent := strings.Repeat(" ", visibleLength(label))
-	line := label
-	separator := "" // It is empty until the line has its first word.
-	endsWithCommand := false
+	passages := splitAtAdvice(paragraph)
 
-	for _, word := range splitWords(text) {
-		command := markedCommandIn(word)
-		isCommand := command != ""
-
-		overflows := separator != "" && visibleLength(line+separator+word) > width
-		commandNeedsNewLine := isCommand && line != indent
-		if overflows || commandNeedsNewLine {
-			p.Linef("%s", strings.TrimRight(line, " "))
-			line = indent
-			separator = ""
+	for i, part := range passages {
+		// The punctuation around a command is dropped, because the command leaves its sentence.
+		prose := part.prose
+		if i > 0 {
+			prose = strings.TrimLeft(prose, ").,:;")
+		}
+		if part.command != "" {
+			prose = strings.TrimSuffix(prose, "(")
 		}
 
-		if isCommand {
-			p.Linef("%s  %s", indent, p.Command(CommandLine(command)))
-		} else {
-			line += separator + word
-			separator = " "
+		hasText := strings.TrimSpace(label+prose) != ""
+		if hasText || len(passages) == 1 {
+			p.wrapProse(label, text.Cut(prose, maxProseBytes), width)
 		}
-		endsWithCommand = isCommand
+		if part.command != "" {
+			p.writeLine(indent + "  " + p.complete(part.command))
+		}
+		label = indent
 	}
+}
 
-	// After a command, the line has nothing but its indentation.
-	if !endsWithCommand {
-		p.Linef("%s", line)
+// wrapProse is like wrap for a text without our commands. A word that is too long for a line is not
+// broken.
+func (p *Page) wrapProse(label, prose string, width int) {
+	indent := strings.Repeat(" ", visibleLength(label))
+	line := unmark(label)
+
+	for i, word := range wordsOfProse(prose) {
+		switch {
+		case i == 0:
+			line += word
+		case visibleLength(line+" "+word) > width:
+			p.writeLine(line)
+			line = indent + word
+		default:
+			line += " " + word
+		}
 	}
+	p.writeLine(strings.TrimRight(line, " "))
+}
+
+// writeLine is the only method that writes to the page.
+func (p *Page) writeLine(line string) {
+	p.out.WriteString(Visible(line) + "\n")
 }

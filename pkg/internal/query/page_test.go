@@ -10,6 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
+// The plugin does this before it runs a command, and these tests print answers without one.
+func init() { RememberCommands() }
+
 const patch = `kubectl patch pv pvc-65ceac87 --type=merge -p '{"spec":{"claimRef":{"uid":null}}}'`
 
 // quoting is an answer that has a text of somebody else in each place of a page.
@@ -68,7 +71,7 @@ func TestTableFitsTheTerminal(t *testing.T) {
 func TestMarkedCommandCanBePasted(t *testing.T) {
 	t.Parallel()
 	p := Page{Terminal: 40, Program: "/csi-provisioner"}
-	p.Labeled("Why: ", "`zfs create` failed. Run "+hint.Command(patch)+", and then "+hint.Plugin("status")+".")
+	p.Labeled("Why: ", "`zfs create` failed. Run "+hint.Command(hint.Spell(patch))+", and then "+hint.Plugin("status")+".")
 	if want := "Why: `zfs create` failed. Run\n       " + patch + "\n     and then\n       /csi-provisioner status\n"; p.String() != want {
 		t.Errorf("got:\n%swant:\n%s", &p, want)
 	}
@@ -101,7 +104,7 @@ func TestShortenKeepsTheCause(t *testing.T) {
 	for _, message := range []string{
 		"error generating accessibility requirements: the cause",
 		"error getting handle for DataSource Type VolumeSnapshot by Name nightly: the cause",
-		"the cause. Deleting the PVC erases the data, so run " + hint.Command(patch),
+		"the cause. Deleting the PVC erases the data, so run " + hint.Command(hint.Spell(patch)),
 	} {
 		if got := Shorten(message, 40); got != "the cause" {
 			t.Errorf("got %q for %q", got, message)

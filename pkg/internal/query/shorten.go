@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
@@ -21,7 +22,7 @@ var boilerplate = regexp.MustCompile(`error generating accessibility requirement
 // commands that it suggests, because the conditions for running them may be among the lost words.
 func Shorten(message string, limit int) string {
 	message = boilerplate.ReplaceAllString(OneLine(message), "")
-	if len(message) > limit && HasCommand(message) {
+	if len(message) > limit && len(hint.FindCommands(message)) > 0 {
 		// An event has no field for its cause, but gives the cause in its first sentence.
 		message, _, _ = strings.Cut(message, ". ")
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // This file lays out the tables of a Page, and adapts them to the width of the terminal.
@@ -15,6 +15,9 @@ const (
 	minLastColumnWidth = 30
 	// columnGap is the number of spaces between two columns.
 	columnGap = 3
+	// maxCellBytes is the length to which a cell is cut, except in the last column. It leaves room for
+	// any namespace and name, and keeps one overlong cell from widening all rows.
+	maxCellBytes = 512
 )
 
 // Table adds rows under a header. It adds nothing if there are no rows. If the terminal is too narrow
@@ -71,7 +74,7 @@ func (p *Page) Columns(indent string, rows [][]string) {
 	for _, row := range rows {
 		var padded strings.Builder
 		for i, cell := range row[:len(row)-1] {
-			fmt.Fprintf(&padded, "%-*s", widths[i]+columnGap, Visible(cell))
+			fmt.Fprintf(&padded, "%-*s", widths[i]+columnGap, Visible(text.Cut(cell, maxCellBytes)))
 		}
 		leadingCells := indent + padded.String()
 		lastCell := row[len(row)-1]
@@ -81,7 +84,7 @@ func (p *Page) Columns(indent string, rows [][]string) {
 		if p.Terminal > 0 && needsMoreLines {
 			p.wrap(leadingCells, lastCell, p.Terminal)
 		} else {
-			p.Linef("%s", leadingCells+hint.AsCalled(p.connection.addToMarked(lastCell), p.Program))
+			p.Linef("%s", leadingCells+lastCell)
 		}
 	}
 }
@@ -105,7 +108,7 @@ func columnWidths(rows [][]string) []int {
 	widths := make([]int, len(rows[0]))
 	for _, row := range rows {
 		for i, cell := range row {
-			widths[i] = max(widths[i], visibleLength(cell))
+			widths[i] = max(widths[i], visibleLength(text.Cut(cell, maxCellBytes)))
 		}
 	}
 	return widths

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 // This file prepares text for a terminal: it escapes control characters, and splits sentences into
@@ -38,29 +36,19 @@ func visibleLength(s string) int {
 	return utf8.RuneCountInString(Visible(s))
 }
 
-// markedCommand matches a command that hint.Command has marked with backquotes, and the punctuation
-// around it. Its group is the command itself.
-var markedCommand = regexp.MustCompile(`\(?` + hint.MarkedCommand + `[).,:;]*`)
-
-// legacyCommand matches a command in the events of earlier releases, which did not mark commands. It
-// is in quotes, in parentheses, or runs up to the end of its clause.
-const legacyCommand = `"(?:kubectl|csi-provisioner) [^"]*"\S*|\(kubectl [^)]*\)\S*|kubectl .*?(?:[;.] |$)`
-
-// wordOrCommand matches a whole command of either kind, or else a single word.
-var wordOrCommand = regexp.MustCompile(markedCommand.String() + "|" + legacyCommand + `|\S+`)
-
-// HasCommand reports whether the text contains a command that hint.Command has marked.
-func HasCommand(text string) bool {
-	return markedCommand.MatchString(text)
-}
-
-// markedCommandIn returns the bare command if the whole word is a marked command, and otherwise "".
-func markedCommandIn(word string) string {
-	if match := markedCommand.FindStringSubmatch(word); match != nil && match[0] == word {
-		return match[1]
-	}
-	return ""
-}
+// wordOrCommand matches a whole command, or else a single word. Earlier releases didn't mark the
+// commands in their events, so a command can also be in quotes, in parentheses, or run up to the end
+// of its clause.
+//
+// No alternative may read past the place where it could begin again. Otherwise a text that repeats
+// the beginning would take quadratic time.
+var wordOrCommand = regexp.MustCompile(strings.Join([]string{
+	"\\(?`kubectl [^`]*`[).,:;]*",
+	`"(?:kubectl|csi-provisioner) [^"]*"\S*`,
+	`\(kubectl [^()]*\)\S*`,
+	`kubectl .*?(?:[;.] |$)`,
+	`\S+`,
+}, "|"))
 
 // splitWords splits a text at white space. A command counts as one word, so that it stays in one
 // piece and can be copied.
@@ -68,6 +56,31 @@ func splitWords(text string) []string {
 	words := wordOrCommand.FindAllString(OneLine(text), -1)
 	for i, word := range words {
 		words[i] = strings.TrimSpace(word)
+	}
+	return words
+}
+
+// wordsOfProse is like splitWords for a text in which no command is ours. It joins each command to
+// the word before it, because a line that began with the command would look like our advice.
+func wordsOfProse(prose string) []string {
+	var words []string
+	var joined []string
+	for _, word := range splitWords(prose) {
+		word = unmark(word)
+		isCommand := strings.HasPrefix(word, "kubectl") || strings.Contains(word, " ")
+		switch {
+		case len(joined) == 0 && strings.HasPrefix(word, "kubectl"):
+			// No word precedes the command.
+			word = "'" + word + "'"
+		case len(joined) > 0 && !isCommand:
+			words = append(words, strings.Join(joined, " "))
+			joined = nil
+		}
+		joined = append(joined, word)
+	}
+
+	if len(joined) > 0 {
+		words = append(words, strings.Join(joined, " "))
 	}
 	return words
 }

@@ -38,6 +38,11 @@ func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	return "For a new, empty volume, run: " + hint.Command(remedy.RequestNewVolume(claim))
 }
 
+// CommandsForTenant returns the commands in the claim's events that change only the claim itself.
+func CommandsForTenant(claim *corev1.PersistentVolumeClaim) []hint.Line {
+	return []hint.Line{remedy.RequestNewVolume(claim), remedy.RemoveRestoreLabel(claim, labelVeleroRestore)}
+}
+
 // expires reports whether the volume is deleted if nothing holds it.
 func (v Volume) expires() bool { return !v.isRetained() && !v.IsReserved() }
 
@@ -163,7 +168,7 @@ func (p PassedOver) Warning() string {
 		kept += ". To keep it longer, an administrator can run: " + p.retainCommand()
 	}
 	return fmt.Sprintf("%s. %s. If its data is yours and you need it, an administrator can run: %s",
-		p, kept, hint.Plugin("explain pv/"+p.PV.Name))
+		p, kept, hint.Plugin("explain pv/%s", p.PV.Name))
 }
 
 var reasonTexts = map[Reason]string{

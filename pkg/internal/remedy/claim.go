@@ -2,7 +2,6 @@ package remedy
 
 import (
 	"encoding/json"
-	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -12,25 +11,25 @@ import (
 
 // RequestNewVolume makes a PVC give up its earlier volumes. A late paste changes nothing for a PVC
 // that is Bound. A later PVC of the name that is still Pending gets a new volume, as the message says.
-func RequestNewVolume(claim *corev1.PersistentVolumeClaim) string {
-	return "kubectl annotate --overwrite -n " + claim.Namespace + " pvc " + claim.Name + " " + optOut
+func RequestNewVolume(claim *corev1.PersistentVolumeClaim) hint.Line {
+	return hint.Spell("kubectl annotate --overwrite -n %s pvc %s "+optOut, claim.Namespace, claim.Name)
 }
 
 // RemoveRestoreLabel removes the label by which a PVC shows that files may be restored into it. A
 // late paste changes nothing for a PVC that is Bound.
-func RemoveRestoreLabel(claim *corev1.PersistentVolumeClaim, label string) string {
-	return "kubectl label -n " + claim.Namespace + " pvc " + claim.Name + " " + label + "-"
+func RemoveRestoreLabel(claim *corev1.PersistentVolumeClaim, label string) hint.Line {
+	return hint.Spell("kubectl label -n %s pvc %s", claim.Namespace, claim.Name).AddValue(" ", label+"-")
 }
 
 // RetryProvisioning ends the backoff of a failed PVC. A late paste only leaves an annotation.
-func RetryProvisioning(claim *corev1.PersistentVolumeClaim) string {
-	return "kubectl annotate pvc " + claim.Name + " -n " + claim.Namespace + " " + retryNow
+func RetryProvisioning(claim *corev1.PersistentVolumeClaim) hint.Line {
+	return hint.Spell("kubectl annotate pvc %s -n %s "+retryNow, claim.Name, claim.Namespace)
 }
 
 // CreateClaim returns the two commands that create the namespace of a PVC, unless it exists, and
 // the PVC. A late paste fails while the name is taken. Otherwise the PVC stays Pending, because it
 // names a volume that is gone or belongs to another PVC.
-func CreateClaim(claim *corev1.PersistentVolumeClaim) []string {
+func CreateClaim(claim *corev1.PersistentVolumeClaim) []hint.Line {
 	withoutStatus := struct {
 		metav1.TypeMeta
 		Metadata metav1.ObjectMeta                `json:"metadata"`
@@ -38,8 +37,8 @@ func CreateClaim(claim *corev1.PersistentVolumeClaim) []string {
 	}{claim.TypeMeta, claim.ObjectMeta, claim.Spec}
 	manifest, _ := json.Marshal(withoutStatus) // API types can always be marshaled.
 
-	return []string{
-		fmt.Sprintf("kubectl get namespace %[1]s || kubectl create namespace %[1]s", hint.Word(claim.Namespace)),
-		fmt.Sprintf("echo %s | kubectl create -f -", hint.Word(string(manifest))),
+	return []hint.Line{
+		hint.Spell("kubectl get namespace %[1]s || kubectl create namespace %[1]s", claim.Namespace),
+		hint.Spell("echo").AddValue(" ", string(manifest)).Add(" | kubectl create -f -"),
 	}
 }

@@ -14,7 +14,7 @@ import (
 // Bind gives a volume that has a claimRef to a PVC that is waiting for it. It sets the UID, because
 // a PVC from saved YAML stays Lost without that. A late paste fails once the claimRef has changed.
 // If only the PVC is gone, the volume stays Released, and its delete delay continues.
-func Bind(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) string {
+func Bind(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) hint.Line {
 	return jsonPatch(pv.Name, changeClaimRef(pv, referenceTo(claim)))
 }
 
@@ -23,18 +23,18 @@ func Bind(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) stri
 //
 // It also succeeds if the claimRef is already as wanted, so that an interrupted script can run
 // again. A late paste fails once the claimRef has changed in any other way.
-func ClaimInScript(pv *corev1.PersistentVolume, waiting *corev1.PersistentVolumeClaim) string {
+func ClaimInScript(pv *corev1.PersistentVolume, waiting *corev1.PersistentVolumeClaim) hint.Line {
 	wanted := corev1.ObjectReference{Namespace: pv.Spec.ClaimRef.Namespace, Name: pv.Spec.ClaimRef.Name}
 	if waiting != nil {
 		wanted = referenceTo(waiting)
 	}
-	return jsonPatch(pv.Name, changeClaimRef(pv, wanted)) + " || " + jsonPatch(pv.Name, testClaimRef(wanted))
+	return jsonPatch(pv.Name, changeClaimRef(pv, wanted)).Or(jsonPatch(pv.Name, testClaimRef(wanted)))
 }
 
 // RestoreClaimRef reserves a volume whose claimRef somebody has removed. It sets Retain, because a
 // wrong guess would otherwise end with another tenant's data erased. A late paste fails once the
 // volume has a claimRef again.
-func RestoreClaimRef(pvName, namespace, claim string) string {
+func RestoreClaimRef(pvName, namespace, claim string) hint.Line {
 	return jsonPatch(pvName, []operation{
 		{Op: "test", Path: claimRefPath, Value: null},
 		set("/spec/persistentVolumeReclaimPolicy", corev1.PersistentVolumeReclaimRetain),
@@ -106,7 +106,7 @@ func set[T ~string | corev1.ObjectReference](path string, value T) operation {
 	return operation{Op: "add", Path: path, Value: encoded}
 }
 
-func jsonPatch(pvName string, patch []operation) string {
+func jsonPatch(pvName string, patch []operation) hint.Line {
 	encoded, _ := json.Marshal(patch) // Its values are valid JSON.
-	return "kubectl patch pv " + pvName + " --type=json -p " + hint.Word(string(encoded))
+	return hint.Spell("kubectl patch pv %s --type=json", pvName).AddValue(" -p ", string(encoded))
 }

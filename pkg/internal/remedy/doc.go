@@ -11,6 +11,6 @@
 //   - plugin.go has the commands of the plugin. Events prefer plain kubectl commands, because their
 //     reader may lack the plugin.
 //
-// The functions return plain command lines, which hint.Command marks for use in a sentence. Each
+// The functions return a hint.Line, which hint.Command marks for use in a sentence. Each of them
 // needs a row in test/e2e/advice_test.go, which pastes it on a real control plane.
 package remedy

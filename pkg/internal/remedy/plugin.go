@@ -2,7 +2,6 @@ package remedy
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -15,17 +14,17 @@ import (
 // reserved, which keeps too much.
 //
 // It never has --trust-namespace. The command asks for that itself, and says who could get the data.
-func UndeleteVolumes(pvNames ...string) string {
-	return undelete + "pv/" + strings.Join(pvNames, " pv/")
+func UndeleteVolumes(pvNames ...string) hint.Line {
+	return hint.Spell(undelete).AddEach(" pv/%s", pvNames)
 }
 
 // UndeleteClaims rescues the volumes of the named PVCs. A late paste deletes nothing, but it can
 // reserve a volume that was discarded on purpose.
-func UndeleteClaims(namespace string, claims ...string) string {
-	return undelete + strings.Join(claims, " ") + " -n " + namespace
+func UndeleteClaims(namespace string, claims ...string) hint.Line {
+	return hint.Spell(undelete).AddEach(" %s", claims).Add(" -n %s", namespace)
 }
 
-const undelete = hint.PluginName + " undelete "
+const undelete = hint.PluginName + " undelete"
 
 // Rescue spells the commands that continue a run of undelete. Their arguments are names of PVCs,
 // or have the form pv/NAME.
@@ -36,15 +35,19 @@ type Rescue struct {
 }
 
 // Protect runs undelete for further PVCs. A late paste is like that of UndeleteClaims.
-func (r Rescue) Protect(arguments []string) string { return r.command(arguments) }
+func (r Rescue) Protect(arguments []string) hint.Line {
+	return r.withConsent(r.command(arguments))
+}
 
 // ReserveNow reserves volumes although pods still use them. A late paste changes nothing for a PVC
 // that isn't deleted.
-func (r Rescue) ReserveNow(arguments []string) string { return r.command(arguments, "--reserve-now") }
+func (r Rescue) ReserveNow(arguments []string) hint.Line {
+	return r.withConsent(r.command(arguments).Add(" --reserve-now"))
+}
 
 // AsClaim gives a volume a PVC of its own. A late paste is refused if the volume is in use.
-func (r Rescue) AsClaim(pvName, claim string) string {
-	return r.command([]string{"pv/" + pvName}, "--as-claim", claim)
+func (r Rescue) AsClaim(pvName, claim string) hint.Line {
+	return r.withConsent(r.command([]string{"pv/" + pvName}).Add(" --as-claim %s", claim))
 }
 
 // UIDLength is how many characters of a UID Restart prints, and the least that --if-uid accepts.
@@ -52,19 +55,31 @@ const UIDLength = 8
 
 // Restart replaces the PVCs that have these UIDs, and restarts their pods. It is the only command
 // that deletes anything. A late paste, or one in another cluster, finds other UIDs and writes nothing.
-func (r Rescue) Restart(arguments []string, claims []types.UID) string {
+func (r Rescue) Restart(arguments []string, claims []types.UID) hint.Line {
 	prefixes := make([]string, len(claims))
 	for i, uid := range claims {
 		prefixes[i] = fmt.Sprintf("%.*s", UIDLength, uid)
 	}
-	return r.command(arguments, "--restart", "--if-uid="+strings.Join(prefixes, ","))
+	return r.withConsent(r.command(arguments).AddValue(" --restart --if-uid=", strings.Join(prefixes, ",")))
 }
 
-func (r Rescue) command(arguments []string, flags ...string) string {
-	if r.TrustNamespace {
-		flags = append(flags, "--trust-namespace")
+func (r Rescue) command(arguments []string) hint.Line {
+	line := hint.Spell(undelete+" -n %s", r.Namespace)
+	for _, argument := range arguments {
+		if pvName, isVolume := strings.CutPrefix(argument, "pv/"); isVolume {
+			line = line.Add(" pv/%s", pvName)
+		} else {
+			line = line.Add(" %s", argument)
+		}
 	}
-	return undelete + "-n " + r.Namespace + " " + strings.Join(slices.Concat(arguments, flags), " ")
+	return line
+}
+
+func (r Rescue) withConsent(line hint.Line) hint.Line {
+	if r.TrustNamespace {
+		return line.Add(" --trust-namespace")
+	}
+	return line
 }
 
 // Forget returns the instructions for ending an operation, with their commands already marked.

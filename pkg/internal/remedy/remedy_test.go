@@ -14,13 +14,14 @@ import (
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 // writingCommand matches the beginning of a string that spells a command for this package.
 var writingCommand = regexp.MustCompile(`kubectl (?:-n \S+ )?(?:annotate|create|delete|edit|label|patch|replace) (?:--\S+ )*(?:pv|persistentvolume|lease|-f|-n|"$)` +
 	`|^.(?:annotate|label|patch) (?:pvc?|--overwrite) ` +
-	`|(?:^.|csi-provisioner )(?:undelete|operations forget) (?:pv/|-n |"$)`)
+	`|(?:^.|csi-provisioner )(?:undelete|operations forget) (?:pv/|-n |%s|"$)`)
 
 // Only this package has rows in the table that pastes each command on a real control plane.
 func TestNoOtherPackageSpellsSuchACommand(t *testing.T) {
@@ -56,7 +57,7 @@ func TestNoOtherPackageSpellsSuchACommand(t *testing.T) {
 }
 
 // paste imitates a shell and the API server. It returns the claimRef afterward, and whether the command has succeeded.
-func paste(t *testing.T, command string, ref corev1.ObjectReference) (corev1.ObjectReference, bool) {
+func paste(t *testing.T, command hint.Line, ref corev1.ObjectReference) (corev1.ObjectReference, bool) {
 	t.Helper()
 	pv := corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &ref}}
 	before, err := json.Marshal(pv)
@@ -64,7 +65,7 @@ func paste(t *testing.T, command string, ref corev1.ObjectReference) (corev1.Obj
 		t.Fatal(err)
 	}
 
-	for alternative := range strings.SplitSeq(command, " || ") {
+	for alternative := range strings.SplitSeq(hint.Bare(command), " || ") {
 		patch, err := jsonpatch.DecodePatch([]byte(strings.Split(alternative, "'")[1]))
 		if err != nil {
 			t.Fatal(err)
@@ -95,7 +96,7 @@ func TestPatchAppliesOnlyToTheClaimRefThatWasSeen(t *testing.T) {
 	}
 
 	for name, tc := range map[string]struct {
-		command   string
+		command   hint.Line
 		now, want ref
 		succeeds  bool
 	}{

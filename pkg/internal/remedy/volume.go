@@ -1,22 +1,25 @@
 package remedy
 
-import "github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+import (
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+)
 
 // Retain sets the reclaim policy Retain. A late paste keeps a volume that was meant to be deleted.
-func Retain(pvName string) string {
-	return "kubectl patch pv " + pvName + ` -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`
+func Retain(pvName string) hint.Line {
+	return hint.Spell(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, pvName)
 }
 
 // ExcludeVolume keeps a volume from being rebound. A late paste excludes it even if its PVC has got
 // it back, so that the next reinstall gets another volume. The message must say so.
-func ExcludeVolume(pvName string) string {
-	return "kubectl annotate --overwrite pv " + pvName + " " + optOut
+func ExcludeVolume(pvName string) hint.Line {
+	return hint.Spell("kubectl annotate --overwrite pv %s "+optOut, pvName)
 }
 
 // RetryDeletion ends the backoff of a failed deletion. A late paste is harmless, because the sidecar
 // checks again whether the volume may be deleted.
-func RetryDeletion(pvName string) string {
-	return "kubectl annotate pv " + pvName + " " + retryNow
+func RetryDeletion(pvName string) hint.Line {
+	return hint.Spell("kubectl annotate pv %s "+retryNow, pvName)
 }
 
 // CreateVolume creates a PersistentVolume from a saved manifest, whose file the user appends. A late
@@ -27,5 +30,5 @@ const (
 	optOut = wellknown.AnnRebind + "=false"
 	// Any change of an object ends its backoff, also with external-provisioner, so the value has to
 	// differ each time the command runs.
-	retryNow = "--overwrite retry-requested=$(date +%s.%N)"
+	retryNow = "--overwrite retry-requested=$(date +%%s.%%N)"
 )

@@ -9,6 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 // This file relates pods to the workloads that own them.
@@ -18,7 +20,8 @@ import (
 func OfPod(pod *corev1.Pod) *Workload {
 	w := Of(pod)
 	owner := metav1.GetControllerOfNoCopy(pod)
-	if owner == nil {
+	// The API server accepts any text as the name of an owner, also one that no workload can have.
+	if owner == nil || !hint.IsName(owner.Name) {
 		return w
 	}
 

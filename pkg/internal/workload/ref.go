@@ -16,6 +16,11 @@ const (
 	Pod         Kind = "Pod"
 )
 
+// Arg returns the kind as an argument of kubectl, such as "deployment".
+func (k Kind) Arg() string {
+	return strings.ToLower(string(k))
+}
+
 // kindsByName has the names that kubectl accepts for each kind.
 var kindsByName = map[string]Kind{
 	"deploy":       Deployment,
@@ -50,5 +55,5 @@ func ParseRef(text string) (Ref, error) {
 
 // Arg returns the workload as an argument of kubectl, such as "deployment/NAME".
 func (r Ref) Arg() string {
-	return strings.ToLower(string(r.Kind)) + "/" + r.Name
+	return r.Kind.Arg() + "/" + r.Name
 }

@@ -242,7 +242,7 @@ func (a adviser) lastStep(p plan) string {
 	if misfit := rebind.Misfit(p.existingClaim, p.pv); misfit != "" {
 		return fmt.Sprintf("The old volume does not fit PVC %s, because %s. %s", p.target.Name, misfit, a.ownClaimAdvice(p))
 	}
-	getClaim := hint.Command("kubectl -n " + a.request.Namespace + " get pvc " + p.target.Name)
+	getClaim := hint.Command(hint.Spell("kubectl -n %s get pvc %s", a.request.Namespace, p.target.Name))
 	return fmt.Sprintf("PVC %s is Pending. If it gets a volume other than %s, run undelete again. To find out, run: %s",
 		p.target.Name, p.pv.Name, getClaim)
 }

@@ -140,7 +140,7 @@ func (s *snapshot) describeVolumes(namespace string, volumes []*volume) []string
 		paragraphs = append(paragraphs, s.describeVolume(v))
 	}
 	if more := len(volumes) - maxDescribed; more > 0 {
-		command := hint.Plugin("deleted -o wide -n " + namespace)
+		command := hint.Plugin("deleted -o wide -n %s", namespace)
 		paragraphs = append(paragraphs, fmt.Sprintf("To list %d more, run %s", more, command))
 	}
 	return paragraphs

@@ -21,6 +21,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
+// The plugin does this before it runs a command, and these tests print answers without one.
+func init() { query.RememberCommands() }
+
 func forbidden(resource string) error {
 	return apierrors.NewForbidden(corev1.Resource(resource), "", errors.New("no permission"))
 }

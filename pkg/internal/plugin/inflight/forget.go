@@ -150,7 +150,9 @@ func volumeAdvice(record operations.Record, hasPV bool, pvErr error) string {
 	case pvErr != nil:
 		return fmt.Sprintf("It is unknown whether a PersistentVolume has %s (%v). "+
 			"Keep the volume until you have checked with %s",
-			volume, pvErr, hint.Command("kubectl get pv "+hint.Word(op.VolumeName)))
+			volume, pvErr, hint.Command(hint.Spell("kubectl get pv %s", op.VolumeName)))
+	case record.RequestOmitted:
+		return fmt.Sprintf("Keep %s: its request is too large to read, and may have asked for existing data.", volume)
 	case reusingParameter != "":
 		return fmt.Sprintf("Keep %s: with the parameter %s, it can hold the data of other PVCs, "+
 			"even from another cluster.", volume, reusingParameter)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 // This file defines Health, the answer to whether a driver has a working sidecar. health_driver.go
@@ -45,10 +47,10 @@ type Health struct {
 	// Unproven qualifies the state Unknown: everything could be read, and nothing speaks against the
 	// sidecar, but nothing proves that it works either.
 	Unproven bool
-	// Kubectl has the arguments of a kubectl command that tells more, or is empty.
-	Kubectl string
-	// Check has the arguments of the plugin's command "check" if that tells more, or is empty.
-	Check string
+	// Kubectl is a kubectl command that tells more, or is zero.
+	Kubectl hint.Line
+	// Check is the plugin's command "check" if that tells more, or is zero.
+	Check hint.Line
 }
 
 // down returns the state Down with a formatted cause.

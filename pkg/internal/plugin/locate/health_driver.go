@@ -3,6 +3,7 @@ package locate
 import (
 	"errors"
 	"fmt"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"slices"
 	"strings"
 	"time"
@@ -164,7 +165,7 @@ func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
 	}
 	health := down(ReasonTwoLeaders, "%d sidecars create and delete the driver's volumes, "+
 		"without coordinating with each other: %s; stop all but one", len(live), strings.Join(leaders, ", and "))
-	health.Kubectl = "get leases -A --field-selector=metadata.name=" + live[0].Name
+	health.Kubectl = hint.Spell("kubectl get leases -A --field-selector=metadata.name=%s", live[0].Name)
 	return health, true
 }
 

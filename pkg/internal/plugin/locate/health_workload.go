@@ -3,7 +3,6 @@ package locate
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -62,7 +61,7 @@ func (d *Deployed) Health(leadership Leadership, node string, now time.Time) Hea
 func (d *Deployed) noReplicasHealth() Health {
 	health := down(ReasonNoReplicas, "%s has zero replicas: scale it up, "+
 		"which also lets it erase the released volumes that are due", d.Workload)
-	health.Kubectl = fmt.Sprintf("scale -n %s %s --replicas=1", d.Pod.Namespace, d.Arg())
+	health.Kubectl = hint.Spell("kubectl scale -n %s %s/%s --replicas=1", d.Pod.Namespace, d.Kind.Arg(), d.Name)
 	return health
 }
 
@@ -75,7 +74,7 @@ func (d *Deployed) noPodHealth(node string) Health {
 		failure := hint.Plain(workload.FailureOf(d.Workload))
 		health = down(ReasonPodDown, "%s has no pod: %s", d.Workload, cmp.Or(failure, "see its events"))
 	}
-	health.Kubectl = fmt.Sprintf("describe -n %s %s", d.Pod.Namespace, d.Arg())
+	health.Kubectl = hint.Spell("kubectl describe -n %s %s/%s", d.Pod.Namespace, d.Kind.Arg(), d.Name)
 	return health
 }
 
@@ -156,7 +155,7 @@ func (d *Deployed) notLeadingHealth(pod *corev1.Pod, leadership Leadership, now 
 	}
 	health := down(ReasonNoLeader, "pod %s is running, but nobody holds the leader lease: %s; read its log",
 		pod.Name, likelyCause)
-	health.Kubectl = kubectlArgsForFault(pod, workload.Fault{Container: d.Container.Name})
+	health.Kubectl = commandForFault(pod, workload.Fault{Container: d.Container.Name})
 	return health
 }
 
@@ -191,7 +190,7 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (health He
 		return Health{}, false
 	}
 
-	health.Kubectl = kubectlArgsForFault(pod, fault)
+	health.Kubectl = commandForFault(pod, fault)
 	return health, true
 }
 
@@ -200,22 +199,22 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (health He
 func (d *Deployed) missingPermissionsHealth(permissions []string) Health {
 	health := down(ReasonNoRights, "the sidecar lacks RBAC permissions: service account %s is not allowed to %s",
 		d.Rights.Account, strings.Join(permissions, ", "))
-	health.Check = fmt.Sprintf("check -n %s %s", d.Pod.Namespace, d.Arg())
+	health.Check = hint.Spell(hint.PluginName+" check -n %s %s/%s", d.Pod.Namespace, d.Kind.Arg(), d.Name)
 	if d.SharesPod() {
-		health.Check += " --container=" + d.Container.Name
+		health.Check = health.Check.Add(" --container=%s", d.Container.Name)
 	}
 	return health
 }
 
-// kubectlArgsForFault returns the arguments of the kubectl command that tells more about a fault.
-func kubectlArgsForFault(pod *corev1.Pod, fault workload.Fault) string {
+// commandForFault returns the kubectl command that tells more about a fault.
+func commandForFault(pod *corev1.Pod, fault workload.Fault) hint.Line {
 	if fault.Container == "" {
-		return fmt.Sprintf("describe -n %s pod/%s", pod.Namespace, pod.Name)
+		return hint.Spell("kubectl describe -n %s pod/%s", pod.Namespace, pod.Name)
 	}
 
-	args := fmt.Sprintf("logs -n %s %s -c %s", pod.Namespace, pod.Name, fault.Container)
+	line := hint.Spell("kubectl logs -n %s %s -c %s", pod.Namespace, pod.Name, fault.Container)
 	if fault.Crashed {
-		args += " --previous"
+		return line.Add(" --previous")
 	}
-	return args
+	return line
 }

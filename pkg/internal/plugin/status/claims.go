@@ -3,7 +3,6 @@ package status
 // This file gathers the facts from which package waits explains why a PVC waits.
 
 import (
-	"fmt"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -39,16 +38,16 @@ func (d *driver) explainClaim(claim *corev1.PersistentVolumeClaim) waitingObject
 	cause, note := facts.Cluster.WithNearMisses(claim, wait)
 	wait.Cause = strings.TrimSuffix(cause+"; "+note, "; ")
 
-	nextArgs := fmt.Sprintf("explain -n %s %s", claim.Namespace, claim.Name)
+	next := explainClaimCommand(claim.Namespace, claim.Name)
 	if wait.HeldBy != "" {
 		// The root cause is the stuck deletion of that PersistentVolume.
-		nextArgs = "explain pv/" + wait.HeldBy
+		next = explainVolumeCommand(wait.HeldBy)
 	}
 	return waitingObject{
 		Wait:     wait,
 		name:     types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}.String(),
 		ownNames: []string{claim.Namespace, claim.Name},
-		nextArgs: nextArgs,
+		next:     next,
 		claim:    claim,
 	}
 }

@@ -4,6 +4,7 @@ package status
 // to its volume, and which settings are mistaken. None of it affects the verdict.
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -163,14 +164,14 @@ func (c classReport) writeOtherPolicy(page *query.Page, wide bool) {
 
 	page.Blank()
 	if c.Outcome == retention.Retained {
-		page.Textf("Warning: StorageClass %s has the reclaim policy Retain, but %s Delete: %s. "+
+		query.WriteList(page, fmt.Sprintf("Warning: StorageClass %s has the reclaim policy Retain, but %s Delete: %s. "+
 			"Deleting the PVC of such a volume erases its data, immediately unless a delete delay applies. "+
 			"To keep the data, set Retain on the PV.",
-			c.Name, volumesHave, pvNames)
+			c.Name, volumesHave, pvNames))
 		return
 	}
-	page.Textf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. "+
+	query.WriteList(page, fmt.Sprintf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. "+
 		"Such a volume is never deleted automatically. "+
 		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased.",
-		c.Name, volumesHave, pvNames)
+		c.Name, volumesHave, pvNames))
 }

@@ -50,7 +50,7 @@ func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 				Wait:     wait,
 				name:     "pv/" + pv.Name,
 				ownNames: []string{pv.Name, facts.Volume.Handle, claim.Namespace, claim.Name},
-				nextArgs: "explain pv/" + pv.Name,
+				next:     explainVolumeCommand(pv.Name),
 			})
 		}
 	}

@@ -116,7 +116,7 @@ func (d *driver) report(rollouts reportedRollouts) driverReport {
 	section.Operations = groupByCause(d.explainOperations(), recordsIncomplete, d.now)
 	const podsIncomplete = false // The report never marks the stranded pods as incomplete.
 	section.StrandedPods = groupByCause(d.strandedPods, podsIncomplete, d.now)
-	section.Next = query.CommandLine(section.nextCommand(d.overallHealth()))
+	section.Next = query.CommandLineOf(section.nextCommand(d.overallHealth()))
 	return section
 }
 

@@ -4,7 +4,6 @@ package status
 // provisioning can't solve, such as a pod whose volumes are in different zones.
 
 import (
-	"fmt"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -43,7 +42,7 @@ func (byName drivers) addFindings(snap *snapshot, v view, findings []waits.Findi
 		object := waitingObject{
 			Wait:     finding.Wait,
 			ownNames: finding.Names(),
-			nextArgs: fmt.Sprintf("explain -n %s %s", finding.Claim.Namespace, finding.Claim.Name),
+			next:     explainClaimCommand(finding.Claim.Namespace, finding.Claim.Name),
 		}
 
 		switch {

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
@@ -18,8 +19,8 @@ type waitingObject struct {
 	// ownNames has the names that belong to this object, such as its namespace. They are ignored
 	// when causes are compared, so that objects with the same problem fall into one group.
 	ownNames []string
-	// nextArgs has the arguments of the plugin command that tells more about the object.
-	nextArgs string
+	// next is the plugin command that tells more about the object.
+	next hint.Line
 	// claim is nil unless the object is a PVC.
 	claim *corev1.PersistentVolumeClaim
 }
@@ -74,7 +75,7 @@ func newCauseGroup(oldest waitingObject, now time.Time) causeGroup {
 		Stuck:         oldest.Stuck(now),
 		Oldest:        oldest.name,
 		OldestSeconds: int64(age / time.Second),
-		nextArgs:      oldest.nextArgs,
+		next:          oldest.next,
 	}
 }
 

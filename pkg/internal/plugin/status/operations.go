@@ -58,6 +58,6 @@ func (d *driver) explainOperation(record operations.Record) waitingObject {
 		Wait:     waits.OfOperation(facts, d.now),
 		name:     name,
 		ownNames: []string{claimKey.Namespace, claimKey.Name},
-		nextArgs: "operations -o wide -n " + hint.Word(record.Lease.Namespace),
+		next:     hint.Spell(hint.PluginName+" operations -o wide -n %s", record.Lease.Namespace),
 	}
 }

@@ -7,6 +7,7 @@ package status
 import (
 	"time"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
@@ -157,8 +158,8 @@ type causeGroup struct {
 	Oldest        string `json:"oldest"`
 	OldestSeconds int64  `json:"oldestSeconds"`
 
-	// nextArgs has the arguments of the plugin command that tells more about the oldest object.
-	nextArgs string
+	// next is the plugin command that tells more about the oldest object.
+	next hint.Line
 }
 
 // waitList is a waitSummary with the words that the output uses for its kind of object.

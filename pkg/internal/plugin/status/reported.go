@@ -5,10 +5,13 @@ package status
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
@@ -27,17 +30,27 @@ type volumeReport struct {
 	Time time.Time `json:"time"`
 	// Message has the sidecar's advice.
 	Message string `json:"message"`
+	// EventNamespaces are the namespaces of the report's events. Whoever may create events in one of
+	// them can have written the report.
+	EventNamespaces []string `json:"eventNamespaces"`
 }
 
 // reportedVolumes returns the reports in the view whose events still exist, the newest first.
 func (s *snapshot) reportedVolumes(v view) []volumeReport {
 	// One report can have several events, for example on its PersistentVolume and on the sidecar's pod.
 	lastReported := map[notice.Report]time.Time{}
+	namespaces := map[notice.Report][]string{}
 	for _, events := range s.events {
 		for _, event := range events {
 			parsed, isReport := notice.ParseReport(event.Message)
 			isShown := isReport && v.showsDriver(parsed.Driver) && v.showsNamespace(event.InvolvedObject.Namespace)
-			if isShown && event.LastTimestamp.After(lastReported[parsed]) {
+			if !isShown {
+				continue
+			}
+
+			// The author of an event can put any namespace into its InvolvedObject, but not into its metadata.
+			namespaces[parsed] = append(namespaces[parsed], event.Namespace)
+			if event.LastTimestamp.After(lastReported[parsed]) {
 				lastReported[parsed] = event.LastTimestamp.UTC()
 			}
 		}
@@ -46,11 +59,12 @@ func (s *snapshot) reportedVolumes(v view) []volumeReport {
 	var reports []volumeReport
 	for parsed, reportedAt := range lastReported {
 		reports = append(reports, volumeReport{
-			Reason:  parsed.Reason,
-			Volume:  parsed.Volume,
-			Driver:  parsed.Driver,
-			Time:    reportedAt,
-			Message: parsed.Text,
+			Reason:          parsed.Reason,
+			Volume:          parsed.Volume,
+			Driver:          parsed.Driver,
+			Time:            reportedAt,
+			Message:         parsed.Text,
+			EventNamespaces: sets.List(sets.New(namespaces[parsed]...)),
 		})
 	}
 	slices.SortFunc(reports, func(a, b volumeReport) int {
@@ -74,12 +88,16 @@ func (r report) writeReportedVolumes(page *query.Page, wide bool) {
 			break
 		}
 		age := duration.HumanDuration(max(0, r.Time.Sub(reported.Time)))
-		writeRow(page, reported.Reason, reported.Volume+" of driver "+reported.Driver+", "+age+" ago")
+		writeRow(page, reported.Reason, fmt.Sprintf("%s of driver %s, %s ago, from an event in namespace %s",
+			reported.Volume, reported.Driver, age, strings.Join(reported.EventNamespaces, " and ")))
 		if wide {
 			writeRow(page, "", waits.Quote(reported.Message))
 		}
 	}
-	if !wide {
+	if wide {
+		page.Labeled("  ", "Anyone who can create events in such a namespace can write a report. "+
+			"Before you delete a volume, confirm its report in the sidecar's log or metrics.")
+	} else {
 		page.Labeled("  ", "Before you delete a volume, use -o wide, which shows every report with its advice.")
 	}
 }

@@ -17,6 +17,7 @@ func (s *snapshot) warn(object types.UID, message string, age time.Duration) {
 	s.addEvent(&corev1.Event{
 		InvolvedObject: corev1.ObjectReference{UID: object},
 		Type:           corev1.EventTypeWarning,
+		ObjectMeta:     metav1.ObjectMeta{Namespace: "default"},
 		Reason:         "ProvisioningFailed",
 		Message:        message,
 		LastTimestamp:  metav1.NewTime(now.Add(-age)),
@@ -35,8 +36,8 @@ func TestReportsAreListedOnceAndLeaveTheVerdict(t *testing.T) {
 
 	r := judge(s, view{onlyDriver: name, now: now})
 	want := []volumeReport{
-		{Reason: "no_secret", Volume: "pvc-2", Driver: name, Time: now},
-		{Reason: "kept", Volume: "pvc-1", Driver: name, Time: now.Add(-time.Minute), Message: "look"},
+		{Reason: "no_secret", Volume: "pvc-2", Driver: name, Time: now, EventNamespaces: []string{"default"}},
+		{Reason: "kept", Volume: "pvc-1", Driver: name, Time: now.Add(-time.Minute), Message: "look", EventNamespaces: []string{"default"}},
 	}
 	if diff := cmp.Diff(want, r.Reports); diff != "" {
 		t.Errorf("reports (-want +got):\n%s", diff)

@@ -86,7 +86,7 @@ func unassignedSidecarReports(
 			section.Sidecar.Leader = leadership.PodAmong(sidecar)
 			section.Sidecar.Program = programCSIProvisioner
 		}
-		section.Next = query.CommandLine(section.nextCommand(health))
+		section.Next = query.CommandLineOf(section.nextCommand(health))
 		sections = append(sections, section)
 	}
 	return sections

@@ -18,6 +18,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/golden"
 )
 
+// The plugin does this before it runs a command, and these tests print answers without one.
+func init() { query.RememberCommands() }
+
 // deploy adds the Deployment whose pod holds the leader Lease.
 func (s *snapshot) deploy() {
 	spec := corev1.PodSpec{Containers: []corev1.Container{{Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1.1.0"}}}

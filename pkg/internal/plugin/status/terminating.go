@@ -68,7 +68,7 @@ func (d *driver) rescueCommand(claims []waitingObject) string {
 
 	// The command "deleted" lists the PVCs, and prints the undelete command for them.
 	if d.namespace != "" {
-		return hint.Plugin("deleted -n " + d.namespace)
+		return hint.Plugin("deleted -n %s", d.namespace)
 	}
 	return hint.Plugin("deleted -A")
 }

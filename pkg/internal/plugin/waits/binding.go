@@ -91,7 +91,7 @@ func describeReservation(claim *corev1.PersistentVolumeClaim, pv *corev1.Persist
 	if isLost && mayBeKeptOnlyBy(pv, claim) {
 		return fmt.Sprintf("deleting this PVC can erase the data on PersistentVolume %s, whose own PVC %s is gone. "+
 			"To bind the two instead, follow the instructions of %s",
-			pvName, ref.Name, hint.Plugin("explain pv/"+pvName))
+			pvName, ref.Name, hint.Plugin("explain pv/%s", pvName))
 	}
 
 	cause := fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",

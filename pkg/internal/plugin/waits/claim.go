@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -71,6 +72,10 @@ type ClaimFacts struct {
 func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 	if f.Cluster == nil {
 		f.Cluster = &Cluster{}
+	}
+	if f.PVErr != nil {
+		// Without the PersistentVolumes, a tenant can learn its way out only from the sidecar's event.
+		hint.Trust(rebind.CommandsForTenant(f.Claim)...)
 	}
 	attempts := Attempts{Sidecar: f.Sidecar, Failure: f.LastFailure(), EventsErr: f.EventsErr}
 

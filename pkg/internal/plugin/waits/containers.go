@@ -71,13 +71,13 @@ func lastContainerStart(pod *corev1.Pod) time.Time {
 func describeContainers(pod *corev1.Pod) (description, logAdvice string) {
 	for _, status := range containerStatuses(pod) {
 		subject := "container " + status.Name
-		command := fmt.Sprintf("kubectl logs -n %s %s -c %s", pod.Namespace, pod.Name, status.Name)
+		command := hint.Spell("kubectl logs -n %s %s -c %s", pod.Namespace, pod.Name, status.Name)
 		exit := lastExit(status)
 
 		switch state := status.State; {
 		case state.Waiting != nil && state.Waiting.Reason == "CrashLoopBackOff":
 			description = subject + " is in CrashLoopBackOff"
-			command += " --previous"
+			command = command.Add(" --previous")
 		case isWaitingAfterMount(status):
 			return Quote(joinClauses(subject+" is in "+state.Waiting.Reason, state.Waiting.Message)), ""
 		case state.Terminated != nil && state.Terminated.ExitCode != 0:

@@ -110,7 +110,7 @@ func (c *Cluster) Repair(pv *corev1.PersistentVolume) string {
 	case saveManifest:
 		return keepsWorking + "Recreating this PersistentVolume now is not safe. " +
 			"Once it has Retain, save its manifest, from which you can create it again after the PVC is gone: " +
-			hint.Command("kubectl get pv "+pv.Name+" -o yaml")
+			hint.Command(hint.Spell("kubectl get pv %s -o yaml", pv.Name))
 	case removeFinalizer:
 		return "The PersistentVolume cannot be recreated while it has the finalizer " +
 			Enumerate(undo.UnknownFinalizers(pv), ", ") +
@@ -208,7 +208,7 @@ func (c *Cluster) deletedInUseWarnings(s scope) []string {
 		warnings = append(warnings, fmt.Sprintf(
 			"PersistentVolume %s was deleted while its PVC exists. "+
 				"Pods keep working, but %s. For the next step, run %s",
-			Enumerate(stillWorking, ", "), retainIsNotEnough, hint.Plugin("explain pv/"+slices.Min(stillWorking))))
+			Enumerate(stillWorking, ", "), retainIsNotEnough, hint.Plugin("explain pv/%s", slices.Min(stillWorking))))
 	}
 	return warnings
 }

@@ -40,7 +40,7 @@ func (c *Cluster) outdatedTemplateAdvice(pod *corev1.Pod) string {
 
 	// The replacement has the same name as the pod. If the command is pasted again after the
 	// replacement has got a node, the selector for an empty nodeName spares it.
-	command := fmt.Sprintf("kubectl delete pod -n %s --field-selector=spec.nodeName=,metadata.name=%s",
+	command := hint.Spell("kubectl delete pod -n %s --field-selector=spec.nodeName=,metadata.name=%s",
 		pod.Namespace, pod.Name)
 	return fmt.Sprintf("Pod %s is from an earlier template of StatefulSet %s, "+
 		"and may never be replaced while it is Pending. If the current template corrects the cause, %s: %s",

@@ -106,7 +106,7 @@ func eventDelayLost(pv *corev1.PersistentVolume) provisioning.Event {
 	advice := retention.RepairHazard(pv, nil)
 	if advice == "" {
 		advice = "To keep the data in the storage system, an administrator can run: " + hint.Command(remedy.Retain(pv.Name)) +
-			". For the next step, run: " + hint.Plugin("explain pv/"+pv.Name)
+			". For the next step, run: " + hint.Plugin("explain pv/%s", pv.Name)
 	}
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
 		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. %s", pv.Name, advice)}

@@ -281,7 +281,7 @@ func (r *Rebinder) awaitVolumeNode(ctx context.Context, claim *corev1.Persistent
 
 // printsRights follows the name of a missing permission. The name of one of our manifests would not help the user of a chart.
 var printsRights = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
-	hint.Plugin("check deploy/NAME -n NAMESPACE --print-rights")
+	hint.Command(hint.PrintRights())
 
 func errNoNamespaceRight(f rebind.Facts, err error) error {
 	var names []string

@@ -124,7 +124,7 @@ func eventAwaitsDeletion(doomed *corev1.PersistentVolume) provisioning.Event {
 		Message: "Waiting until the driver has deleted an earlier volume with the same directory or handle",
 	}
 	if doomed != nil {
-		event.Message += ". For details, an administrator can run: " + hint.Plugin("explain pv/"+doomed.Name)
+		event.Message += ". For details, an administrator can run: " + hint.Plugin("explain pv/%s", doomed.Name)
 	}
 	return event
 }
