@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
 // This file finds the sidecar of a driver through its Leases and pods, so that the checks can run
@@ -59,10 +61,14 @@ func (inv *invocation) findSidecar(ctx context.Context, driverName string) found
 	}
 
 	leadership := search.Leadership(ctx, seen.Records, inv.clock.Now())
-	inv.observeLeader(seen, leadership)
+
+	// The options may already be those of the sidecar in this container or, with a socket or
+	// --capabilities, those that the caller gives.
 	if inv.BesideSidecar || inv.identity != nil {
-		// The options are already those of the sidecar in this container or, with a socket or
-		// --capabilities, those that the caller gives.
+		if !inv.BesideSidecar && leadership.Holder != "" {
+			_, leadership, _ = inv.findLeader(ctx, seen, search, leadership) // Its workload isn't needed.
+		}
+		inv.observeLeader(seen, leadership)
 		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
 
@@ -120,14 +126,35 @@ func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leade
 	}
 }
 
-// observePods adds what the pods tell about the driver's sidecar, and returns its workload. If no
-// single workload is found, the error says why.
+// observePods adds what the Leases and the pods tell about the driver's sidecar, and returns its
+// workload. If no single workload is found, the error says why.
 func (inv *invocation) observePods(
 	ctx context.Context, seen *Surroundings, search locate.Search, leadership locate.Leadership,
 ) (*locate.Deployed, error) {
 	if search.Driver == locate.NoDriver {
+		inv.observeLeader(seen, leadership)
 		return nil, errors.New("the object has no CSI driver")
 	}
+
+	leader, leadership, err := inv.findLeader(ctx, seen, search, leadership)
+	inv.observeLeader(seen, leadership)
+	switch {
+	case err != nil:
+		return nil, err
+	case leader == nil:
+		return inv.observeInventory(ctx, seen, search.Driver, leadership)
+	}
+	inv.observeLeaderWorkload(seen, leader, leadership)
+	return leader, nil
+}
+
+// findLeader returns the sidecar that leads according to the Leases, or an error if its pod has none.
+//
+// If that pod can't be found or believed, findLeader returns neither, and reads the inventory. It
+// then corrects the leadership and the records in seen, which may have come from impostors.
+func (inv *invocation) findLeader(
+	ctx context.Context, seen *Surroundings, search locate.Search, leadership locate.Leadership,
+) (*locate.Deployed, locate.Leadership, error) {
 	survey := locate.Survey{
 		Client:   inv.api.Caches,
 		Caller:   inv.Options,
@@ -137,18 +164,22 @@ func (inv *invocation) observePods(
 	// The leader's pod is enough, and much less to read than all pods of the cluster.
 	if leadership.Elected() && leadership.Pod() != "" {
 		if pod, err := search.Pod(ctx, leadership); err == nil {
-			deployed, err := survey.Inspect(ctx, pod)
-			if err == nil {
-				inv.observeLeaderWorkload(seen, deployed, leadership)
+			leader, err := survey.InspectLeader(ctx, pod, leadership)
+			if !errors.Is(err, locate.ErrDoubtfulLeader) {
+				return leader, leadership, err
 			}
-			return deployed, err
 		}
 	}
 
 	if inv.inventory == nil {
 		inv.inventory = survey.Read(ctx)
 	}
-	return inv.observeInventory(ctx, seen, search.Driver, leadership)
+	inv.inventory.Assign(search.Driver)
+	search.Inventory = inv.inventory
+	seen.Records = slices.DeleteFunc(seen.Records, func(record operations.Record) bool {
+		return inv.inventory.Ignores(record.Lease)
+	})
+	return nil, search.Leadership(ctx, seen.Records, inv.clock.Now()), nil
 }
 
 // observeLeaderWorkload adds what the workload of the leader's pod tells about the sidecar.
@@ -167,7 +198,6 @@ func (inv *invocation) observeInventory(
 	ctx context.Context, seen *Surroundings, driverName string, leadership locate.Leadership,
 ) (*locate.Deployed, error) {
 	inventory := inv.inventory
-	inventory.Assign(driverName)
 	workloads := inventory.SidecarsOf(driverName)
 
 	isUnknownDriver := len(workloads) == 0 && leadership.Err != nil && !inventory.Registered.Has(driverName)

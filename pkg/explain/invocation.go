@@ -34,7 +34,7 @@ type invocation struct {
 	driverErr error
 
 	// inventory has the sidecars of the whole cluster. It is nil until a driver turns out to have
-	// no leader whose pod can be read.
+	// no leader whose pod can be read and believed.
 	inventory *locate.Inventory
 	// sidecars caches the results of sidecarOf, by driver name.
 	sidecars map[string]foundSidecar

@@ -10,13 +10,18 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
 // printRightsCommand returns the command line that prints manifests with the missing permissions.
-// It returns no command if those manifests would grant nothing that the sidecar lacks.
+// It returns no command if those manifests would grant nothing that the sidecar lacks, or if the
+// workload may not be a real sidecar.
 func (c *command) printRightsCommand(settings Settings, facts Facts) hint.Line {
 	if settings.deployed == nil {
 		return hint.Line{} // Both flags need a workload.
+	}
+	if facts.lacksDriverRole() {
+		return hint.Line{} // The workload may be a tenant's, and the manifests can open every volume to it.
 	}
 	classes := classesOf(settings.Driver, facts.Classes)
 	manifestsHelp := facts.lacksLeaseRole() || facts.lacksAnyOf(classRules(classes, settings.deleteDelay))
@@ -47,6 +52,21 @@ func (c *command) printRightsCommand(settings Settings, facts Facts) hint.Line {
 		line = line.AddValue(" --delete-delay=", delay.Format(settings.deleteDelay))
 	}
 	return line
+}
+
+// lacksDriverRole reports whether the account is known to be denied the creation of
+// PersistentVolumes, which the chart of every driver grants to its sidecar.
+func (f Facts) lacksDriverRole() bool {
+	return slices.ContainsFunc(f.Rights, func(rights Rights) bool {
+		return slices.Contains(rights.deniedPermissions, locate.CreateVolumes)
+	})
+}
+
+// describeMissingDriverRole says what it means that the user may not create PersistentVolumes.
+func describeMissingDriverRole(user string) string {
+	return user + " may not create PersistentVolumes, so it lacks the driver's own role. " +
+		"If this workload is the driver's sidecar, restore the RBAC rules of its chart. " +
+		"Otherwise grant it nothing: any tenant can create a workload that looks like a sidecar"
 }
 
 // lacksLeaseRole reports whether crash safety or leader election fails for lack of a permission

@@ -13,6 +13,7 @@ import (
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
@@ -74,6 +75,7 @@ func (c *command) roleManifests(ctx context.Context) (query.Answer, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.warnIfNotSidecar(ctx, clients.Core, sidecar)
 
 	if c.printRole {
 		// The name differs from that of the Role in deploy/swap, because Helm deletes that Role at
@@ -93,6 +95,23 @@ func (c *command) roleManifests(ctx context.Context) (query.Answer, error) {
 	forLeases := roleWithBinding(sidecar, opts.LeaseNamespace(), name, leaseRules)
 	forClasses := roleWithBinding(sidecar, metav1.NamespaceAll, name, classRules(classes, opts.Provisioning.DeleteDelay))
 	return newManifests(slices.Concat(forLeases, forClasses))
+}
+
+// warnIfNotSidecar warns on standard error if the manifests would go to an account that may not
+// create PersistentVolumes. They are still printed, because a script may apply the driver's own role
+// afterward.
+func (c *command) warnIfNotSidecar(ctx context.Context, client kubernetes.Interface, sidecar *workload.Sidecar) {
+	var warning string
+	switch allowed, err := sidecar.May(ctx, client, locate.CreateVolumes); {
+	case allowed, apierrors.IsForbidden(err):
+		// A caller who may not ask for reviews would get the warning for every real sidecar.
+		return
+	case err != nil:
+		warning = fmt.Sprintf("it is unknown whether %s belongs to a real sidecar: %v", sidecar.User(), err)
+	default:
+		warning = describeMissingDriverRole(sidecar.User())
+	}
+	fmt.Fprintf(c.Stderr, "Warning: %s.\n", query.Visible(warning))
 }
 
 // optionsForRoles returns the sidecar's options. It returns an error unless they show that the

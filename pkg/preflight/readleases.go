@@ -5,6 +5,7 @@ package preflight
 
 import (
 	"context"
+	"slices"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -79,12 +80,15 @@ func readClusterLeaders(ctx context.Context, survey locate.Survey, settings Sett
 	now := serverclock.Of(survey.Client).Now()
 	inventory := &locate.Inventory{Leases: leases}
 
-	// The survey only adds the names of the conflicting workloads to the message. It lists all
-	// pods, which may take more memory than a sidecar's container has, so it is skipped there.
+	// The survey tells whether a leader in another namespace is an impostor, and otherwise names its
+	// workload. It lists all pods, which may take more memory than a sidecar's container has, so it is
+	// skipped there.
 	_, hasSeveralLeaders := inventory.Rivalry(driver, now)
-	if hasSeveralLeaders && !settings.inSidecarContainer {
+	leader := inventory.Leadership(driver, nil, now)
+	leadsElsewhere := leader.Holder != "" && leader.Namespace != settings.Namespace
+	if (hasSeveralLeaders || leadsElsewhere) && !settings.inSidecarContainer {
 		inventory = survey.Read(ctx)
-		inventory.Leases = leases
+		inventory.Leases = slices.DeleteFunc(leases, inventory.Ignores)
 		inventory.Assign(driver)
 	}
 

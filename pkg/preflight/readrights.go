@@ -65,7 +65,7 @@ func reviewAsSelf(account kubernetes.Interface) reviewer {
 		if err != nil {
 			return false, err
 		}
-		return response.Status.Allowed, nil
+		return workload.IsAllowed(response.Status)
 	}
 }
 

@@ -168,6 +168,9 @@ func (c *command) checkCluster(
 
 	answer.Evaluate(settings, facts)
 	answer.printRightsCommand = c.printRightsCommand(settings, facts)
+	if settings.Sidecar != nil && facts.lacksDriverRole() {
+		answer.Add(Warning, "Rights", "%s", describeMissingDriverRole(settings.Sidecar.User()))
+	}
 	if c.serving {
 		answer.Serving = new(servingAnswer(settings, facts, answer.Works))
 	}

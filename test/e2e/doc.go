@@ -52,6 +52,7 @@
 //	Events, metrics, traces     event, quiet, metrics, traces
 //	Manifests and permissions   install, examples, readme, rbac, swap (of a chart's image)
 //	Suggested commands          advice (pasted at once, twice and late)
+//	What others can write       tenant (text, workloads and Leases that try to mislead the plugin)
 //	Earlier releases            upgrade
 //	Commands                    audit, check, explain, operations, status, undelete, agree (with each other)
 package e2e

@@ -34,23 +34,26 @@ const (
 var buildingRelease sync.Mutex
 
 // earlierRelease returns the path of the sidecar of that commit. It skips the test only if the history lacks the commit.
-func earlierRelease(t *testing.T, commit string) string {
-	t.Helper()
-	cluster.Integration(t)
-	cluster.Long(t, "it builds an earlier release")
-	root := must[string](t)(cluster.RepoRoot())
+func earlierRelease(tb testing.TB, commit string) string {
+	tb.Helper()
+	cluster.Integration(tb)
+	cluster.Long(tb, "it builds an earlier release")
+	root, err := cluster.RepoRoot()
+	if err != nil {
+		tb.Fatal(err)
+	}
 	buildingRelease.Lock()
 	defer buildingRelease.Unlock()
-	build := exec.CommandContext(t.Context(), filepath.Join(root, "hack", "baseline.sh"), commit)
+	build := exec.CommandContext(tb.Context(), filepath.Join(root, "hack", "baseline.sh"), commit)
 	out, err := build.CombinedOutput()
 	const notInHistory = 77
 	if build.ProcessState.ExitCode() == notInHistory {
-		t.Skipf("NOT TESTED: %s", out)
+		tb.Skipf("NOT TESTED: %s", out)
 	}
 	if err != nil {
-		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
+		tb.Fatalf("build commit %s: %v\n%s", commit, err, out)
 	}
-	t.Logf("The earlier release is commit %s.", commit)
+	tb.Logf("The earlier release is commit %s.", commit)
 	return filepath.Join(root, "bin", "baselines", commit)
 }
 

@@ -100,6 +100,9 @@ func Binary(tb testing.TB) string {
 	return binary
 }
 
+// HasRaceDetector reports whether Binary builds the program with the race detector.
+func HasRaceDetector() bool { return slices.Contains(buildFlags, "-race") }
+
 // Main calls run, which runs the tests, and then removes the built binary. Call it in TestMain.
 func Main(run func() int) int {
 	code := run()

@@ -29,6 +29,8 @@ type driver struct {
 	// Both are false if that is unknown.
 	runsExternalProvisioner bool
 	runsCSIProvisioner      bool
+	// hasRival reports that csi-provisioner seems to run, but another Lease or sidecar contradicts that.
+	hasRival bool
 	// isActive reports that a sidecar of either program is seen to work.
 	isActive bool
 	// isDelayFlagKnown reports that the value of the sidecar's --delete-delay is known.
@@ -53,6 +55,7 @@ func (s *snapshot) findSidecar(d *driver) {
 	leadership := s.inventory.Leadership(d.name, d.records, s.now)
 	d.runsExternalProvisioner = leadership.RunsOriginal(sidecars...)
 	d.runsCSIProvisioner = leadership.RunsOurs(sidecars...)
+	d.hasRival = !d.runsCSIProvisioner && leadership.MayRunOurs(sidecars...)
 	d.isActive = d.runsCSIProvisioner || s.inventory.Health(d.name, leadership, "", s.now).State == locate.Active
 	d.pods = locate.PodsOf(sidecars)
 

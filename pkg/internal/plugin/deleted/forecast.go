@@ -53,6 +53,8 @@ func (v *volume) deletion(now time.Time) deletionForecast {
 	switch {
 	case v.state == terminating:
 		return unscheduledDeletion(deletionTerminating, "when the pods of the PVC stop, "+v.afterPodExit().Text)
+	case v.isTerminatingButIntact() && v.deletedClaim == nil && v.mayBeErasedByRival():
+		return unscheduledDeletion(unknown, "the PersistentVolume is being deleted, and "+rivalDoubt)
 	case v.isTerminatingButIntact() && v.deletedClaim == nil:
 		return unscheduledDeletion(deletionHeld,
 			"the PersistentVolume is being deleted, but the volume is still attached to a node")

@@ -113,7 +113,10 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 	// Without a claim, only an attachment has kept the volume from being erased, and the write was
 	// not conditional on that attachment.
 	reliedOnAttachment := v.deletedClaim == nil && v.awaitsDetach()
-	if reliedOnAttachment && !u.isStillAttached(ctx, v) {
+	switch {
+	case reliedOnAttachment && v.mayBeErasedByRival():
+		u.doubts[v.pv.Name] = rivalDoubt
+	case reliedOnAttachment && !u.isStillAttached(ctx, v):
 		u.doubts[v.pv.Name] = "it may have been detached before it got the reclaim policy Retain"
 	}
 	return nil

@@ -37,12 +37,26 @@ func (s *snapshot) mayBeEndangered(v *volume) bool {
 }
 
 // awaitsDetach reports whether the volume has lost its claim, but its deletion can't have begun
-// because it is still attached.
+// because it is still attached. With a rival sidecar, that is likely but not certain.
 func (v *volume) awaitsDetach() bool {
 	if !v.lacksClaim() || len(v.attachments) == 0 || v.deletionBegun() {
 		return false
 	}
+	return v.isDetachCertainlyAwaited() || v.mayBeErasedByRival()
+}
 
+// mayBeErasedByRival reports whether csi-provisioner would wait for the volume's detach, but another
+// sidecar might not. Any tenant can fake such a rival with a Lease, so it is no reason to withhold a
+// rescue.
+func (v *volume) mayBeErasedByRival() bool {
+	return v.driver.hasRival && v.driver.objects.Settings.OursPV(v.pv) && !v.isDetachCertainlyAwaited()
+}
+
+// rivalDoubt is why the data of a volume for which mayBeErasedByRival is true may be gone.
+const rivalDoubt = "another sidecar may serve the driver too, and may not have waited until the volume was detached"
+
+// isDetachCertainlyAwaited reports whether the volume isn't deleted while it is attached.
+func (v *volume) isDetachCertainlyAwaited() bool {
 	// csi-provisioner always waits for the detach. external-provisioner waits only if the driver
 	// can publish volumes, which the attacher's finalizer shows.
 	runsOnlyCSIProvisioner := v.driver.runsCSIProvisioner && !v.driver.runsExternalProvisioner

@@ -14,7 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
 // snapshot is the state of the cluster as the commands have read it. All decisions are made from a
@@ -74,7 +73,7 @@ func (s *snapshot) index() {
 		s.drivers[name].volumes = append(s.drivers[name].volumes, pv)
 	}
 
-	for _, record := range operations.RecordsOf(s.inventory.Leases) {
+	for _, record := range s.inventory.Records() {
 		if d := s.drivers[locate.Described(record).Driver]; d != nil {
 			d.records = append(d.records, record)
 		}

@@ -16,7 +16,7 @@ func (inv *Inventory) Assign(others ...string) sets.Set[string] {
 	// Each command passes different others. fromCluster leaves them out, so that all commands agree
 	// on whether the cluster has only one driver.
 	fromClasses := inv.driversWithClass()
-	fromCluster := fromClasses.Union(inv.Registered).Delete(NoDriver)
+	fromCluster := inv.knownDrivers()
 	fromAnySource := fromCluster.Clone().Insert(others...).Delete(NoDriver)
 
 	// Evidence comes before any guess. A sidecar's Leases can reveal a driver that no other object
@@ -63,7 +63,7 @@ func (inv *Inventory) guessByLeaseNamespace(drivers sets.Set[string]) {
 	for namespace, sidecars := range byNamespace {
 		isInNamespace := func(lease *coordinationv1.Lease) bool { return lease.Namespace == namespace }
 		hasLeaseHere := func(driver string) bool {
-			return slices.ContainsFunc(currentLeases(inv.leaderLeases(driver)), isInNamespace)
+			return slices.ContainsFunc(currentLeases(inv.leaderLeases(driver), inv.readAt), isInNamespace)
 		}
 		proposeCandidates(sidecars, drivers, hasLeaseHere)
 		inv.acceptUncontestedCandidates(sidecars, "no other sidecar can hold its leader lease")
@@ -76,11 +76,15 @@ func (inv *Inventory) guessAmongLeaderless(drivers sets.Set[string]) {
 		// A driver with a live leader has its sidecar even if no workload shows that sidecar, as in a
 		// managed control plane.
 		hasLeader := len(leasesHeldAt(inv.leaderLeases(driver), inv.readAt)) > 0
-		mayBeInstalled := inv.Registered.Has(driver) || len(inv.Registered) == 0
-		return mayBeInstalled && !hasLeader
+		return inv.mayBeInstalled(driver) && !hasLeader
 	}
 	proposeCandidates(inv.Sidecars, drivers, needsSidecar)
 	inv.acceptUncontestedCandidates(inv.Sidecars, "every other driver already has a sidecar")
+}
+
+// mayBeInstalled reports whether the driver is registered, or whether no driver is.
+func (inv *Inventory) mayBeInstalled(driver string) bool {
+	return inv.Registered.Has(driver) || len(inv.Registered) == 0
 }
 
 // guessOnlyDriver handles a cluster with a single driver. The other guesses assign nothing if several
@@ -94,6 +98,16 @@ func (inv *Inventory) guessOnlyDriver(known sets.Set[string]) {
 			sidecar.acceptOnlyCandidate("the cluster has no other driver")
 		}
 	}
+}
+
+// isOnlyDriver reports whether the cluster is known to have no other driver.
+func (inv *Inventory) isOnlyDriver(driver string) bool {
+	return inv.sawAllDrivers() && inv.knownDrivers().Equal(sets.New(driver))
+}
+
+// knownDrivers returns the drivers that have a StorageClass or are registered.
+func (inv *Inventory) knownDrivers() sets.Set[string] {
+	return inv.driversWithClass().Union(inv.Registered).Delete(NoDriver)
 }
 
 // sawAllDrivers reports whether the objects that name drivers could all be listed.
@@ -167,6 +181,11 @@ func (d *Deployed) acceptOnlyCandidate(evidence string) {
 // Afterward, Evidence says what Driver rests on, but Guessed may be false for a guess. Candidates
 // has a meaning only if Driver is empty.
 func (inv *Inventory) Identify(sidecar *Deployed) {
+	// The user has named the workload, so it gets an answer whatever its permissions are.
+	if slices.ContainsFunc(inv.Impostors, sidecar.isSameAs) {
+		inv.restoreImpostors()
+	}
+
 	listed := inv.findOrAdd(sidecar)
 	drivers := sets.List(inv.Assign())
 
@@ -193,18 +212,18 @@ func (inv *Inventory) Identify(sidecar *Deployed) {
 // findOrAdd returns the inventory's entry for the same workload and container as the sidecar. If
 // there is none, the sidecar itself becomes that entry.
 func (inv *Inventory) findOrAdd(sidecar *Deployed) *Deployed {
-	for _, listed := range inv.Sidecars {
-		sameWorkload := listed.Workload.String() == sidecar.Workload.String() ||
-			slices.ContainsFunc(listed.Pods, sidecar.Has)
-		if !sameWorkload {
-			continue
-		}
-		if !listed.SharesPod() || listed.Container.Name == sidecar.Container.Name {
-			return listed
-		}
+	if i := slices.IndexFunc(inv.Sidecars, sidecar.isSameAs); i >= 0 {
+		return inv.Sidecars[i]
 	}
 	inv.Sidecars = append(inv.Sidecars, sidecar)
 	return sidecar
+}
+
+// isSameAs reports whether an entry of the inventory is for the same workload and container.
+func (d *Deployed) isSameAs(listed *Deployed) bool {
+	isSameWorkload := listed.Workload.String() == d.Workload.String() || slices.ContainsFunc(listed.Pods, d.Has)
+	isSameContainer := !listed.SharesPod() || listed.Container.Name == d.Container.Name
+	return isSameWorkload && isSameContainer
 }
 
 // SidecarsOf returns the sidecars of a driver. For "", it returns those whose driver is unknown.

@@ -45,6 +45,8 @@ type Deployed struct {
 	// example because the caller is not allowed to.
 	Rights *Rights
 
+	// access says whether the sidecar may create PersistentVolumes.
+	access access
 	// confirmedByLog is the name of the pod whose log shows that it runs this program, or "".
 	// ReadLog sets it.
 	confirmedByLog string
@@ -104,6 +106,18 @@ func (d *Deployed) usesLeaderElection() bool {
 // hasNoPods reports whether the workload is known to have no pods.
 func (d *Deployed) hasNoPods() bool {
 	return len(d.Pods) == 0 && d.PodsErr == nil
+}
+
+// isScaledToZero reports whether the workload has no pods, and is meant to have none.
+func (d *Deployed) isScaledToZero() bool {
+	return d.hasNoPods() && d.Replicas != nil && *d.Replicas == 0
+}
+
+// mayUseLease reports whether the sidecar may be the one that holds a Lease in that namespace.
+func (d *Deployed) mayUseLease(namespace, holder string) bool {
+	// An argument that can't be read may name another namespace for the Leases.
+	holdsByName := slices.ContainsFunc(d.Pods, func(pod *corev1.Pod) bool { return workload.Holds(pod, holder) })
+	return d.LeaseNamespace() == namespace || (d.OptionsErr != nil && holdsByName)
 }
 
 // HasStoppingPod reports whether a pod is terminating. Without leader election, such a pod keeps

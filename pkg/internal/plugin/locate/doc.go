@@ -7,6 +7,8 @@
 //   - workload: the Deployment, StatefulSet, DaemonSet or bare Pod that runs a sidecar.
 //   - leader Lease: the Lease of a driver's leader election, which is named after the driver.
 //   - record: a Lease in which this program stores an unfinished CreateVolume operation.
+//   - impostor: a workload that looks like a sidecar, but may not create PersistentVolumes, and is
+//     not needed by any driver.
 //   - central mode: one sidecar serves the whole cluster. In node deployment, each node has its own.
 //
 // # The ordinary path
@@ -15,7 +17,8 @@
 //
 //  1. inventory.go lists the workloads, pods, Leases, StorageClasses and registered drivers.
 //  2. deployed.go describes each sidecar that was found.
-//  3. inspect.go reads the sidecar's options and reviews its permissions.
+//  3. inspect.go reads the sidecar's options and reviews its permissions, and impostors.go sets
+//     aside the workloads that only look like a sidecar.
 //  4. assign.go decides which driver each sidecar serves, from the evidence of evidence.go or else
 //     by elimination.
 //  5. leadership.go finds out from the Leases which process works for a driver.

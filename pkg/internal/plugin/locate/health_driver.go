@@ -3,13 +3,14 @@ package locate
 import (
 	"errors"
 	"fmt"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"slices"
 	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
 // This file determines whether a driver has a working sidecar, among all workloads of the cluster.
@@ -153,7 +154,7 @@ func wordsOfName(name string) sets.Set[string] {
 // that fault. Health leaves it out: each of these sidecars works, so the fault is not the reason why
 // a claim or a volume waits.
 func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
-	live := leasesHeldAt(currentLeases(inv.leaderLeases(driver)), now)
+	live := leasesHeldAt(currentLeases(inv.leaderLeases(driver), now), now)
 	if len(live) < 2 {
 		return Health{}, false
 	}

@@ -27,24 +27,35 @@ type Rights struct {
 	DeniedLeases []string
 }
 
-// Inspect returns the sidecar of one pod, without reading an Inventory.
-func (s Survey) Inspect(ctx context.Context, pod *corev1.Pod) (*Deployed, error) {
-	container, err := workload.Container(&pod.Spec, "")
+// ErrDoubtfulLeader means that only an Inventory can tell whether the holder of a Lease is real.
+var ErrDoubtfulLeader = errors.New("the leader may be an impostor")
+
+// InspectLeader returns the sidecar in the pod that holds the leader Lease, without reading an
+// Inventory. It returns ErrDoubtfulLeader if that is not enough.
+func (s Survey) InspectLeader(ctx context.Context, pod *corev1.Pod, leadership Leadership) (*Deployed, error) {
+	deployed := &Deployed{Workload: workload.OfPod(pod), Pods: []*corev1.Pod{pod}}
+	s.reviewAccess(ctx, deployed)
+	if leadership.isContested || deployed.isDenied() {
+		return nil, ErrDoubtfulLeader
+	}
+
+	var err error
+	deployed.Container, err = workload.Container(&pod.Spec, "")
 	if err != nil {
 		return nil, fmt.Errorf("pod %s: %w", pod.Name, err)
 	}
-
-	deployed := &Deployed{
-		Workload:  workload.OfPod(pod),
-		Container: container,
-		Pods:      []*corev1.Pod{pod},
+	s.readOptions(ctx, deployed)
+	if !deployed.mayUseLease(leadership.Namespace, leadership.Holder) {
+		// Anybody can put the name of this pod into a Lease of another namespace.
+		return nil, ErrDoubtfulLeader
 	}
-	s.readDetails(ctx, deployed)
+
+	s.readRightsAndLog(ctx, deployed)
 	return deployed, nil
 }
 
-// readDetails fills in the sidecar's options and permissions, and reads its log if necessary.
-func (s Survey) readDetails(ctx context.Context, deployed *Deployed) {
+// readOptions fills in the sidecar's options.
+func (s Survey) readOptions(ctx context.Context, deployed *Deployed) {
 	sidecar, err := workload.Find(ctx, s.Client, deployed.Pod, deployed.Container.Name)
 	if err != nil {
 		deployed.OptionsErr = err
@@ -56,12 +67,16 @@ func (s Survey) readDetails(ctx context.Context, deployed *Deployed) {
 		return
 	}
 	deployed.OptionsErr = errors.Join(deployed.Options.Unresolved...)
+}
 
+// readRightsAndLog fills in the permissions of a sidecar whose options and access are read, and reads
+// its log if necessary.
+func (s Survey) readRightsAndLog(ctx context.Context, deployed *Deployed) {
 	// A sidecar with a kubeconfig of its own might not act as its service account.
-	if deployed.Options.OwnKubeconfig || s.SkipRights {
+	if deployed.Options == nil || deployed.Options.OwnKubeconfig || s.SkipRights {
 		return
 	}
-	deployed.Rights = s.reviewPermissions(ctx, sidecar, deployed.LeaseNamespace())
+	deployed.Rights = s.reviewPermissions(ctx, deployed)
 
 	// If the log cannot be read, it stays unconfirmed which program the sidecar runs. The command
 	// "check --serving" reports the error.
@@ -70,19 +85,23 @@ func (s Survey) readDetails(ctx context.Context, deployed *Deployed) {
 
 // reviewPermissions asks the API server about the permissions that are missing most often; the
 // command "check" asks about all. It returns nil if any review fails.
-func (s Survey) reviewPermissions(ctx context.Context, sidecar *workload.Sidecar, leaseNamespace string) *Rights {
+func (s Survey) reviewPermissions(ctx context.Context, deployed *Deployed) *Rights {
+	if deployed.access == accessUnknown {
+		return nil
+	}
+	leaseNamespace := deployed.LeaseNamespace()
 	permissions := []authorizationv1.ResourceAttributes{
 		{Verb: "list", Resource: "persistentvolumeclaims"},
 		{Verb: "list", Resource: "persistentvolumes"},
 		{Verb: "list", Resource: "storageclasses", Group: storagev1.GroupName},
-		{Verb: "create", Resource: "persistentvolumes"},
 		{Verb: "create", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
 		{Verb: "update", Resource: "leases", Group: coordinationv1.GroupName, Namespace: leaseNamespace},
 	}
 
-	rights := &Rights{Account: sidecar.Namespace + "/" + sidecar.ServiceAccount}
+	account := workload.AccountOf(deployed.Pod)
+	rights := &Rights{Account: account.String()}
 	for _, permission := range permissions {
-		allowed, err := sidecar.May(ctx, s.Client, permission)
+		allowed, err := account.May(ctx, s.Client, permission)
 		if err != nil {
 			return nil
 		}
@@ -95,6 +114,10 @@ func (s Survey) reviewPermissions(ctx context.Context, sidecar *workload.Sidecar
 		} else {
 			rights.Denied = append(rights.Denied, permission.Verb+" "+permission.Resource)
 		}
+	}
+
+	if deployed.isDenied() {
+		rights.Denied = append(rights.Denied, CreateVolumes.Verb+" "+CreateVolumes.Resource)
 	}
 	return rights
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
 // Inventory is what a cluster shows of its CSI drivers and their sidecars. Each list has a field for
@@ -28,8 +29,10 @@ type Inventory struct {
 	Sidecars     []*Deployed
 	PodsErr      error
 	WorkloadsErr error
+	// Impostors only look like sidecars, and are not among the Sidecars.
+	Impostors []*Deployed
 
-	// Leases are all Leases except for the heartbeats of nodes.
+	// Leases are all Leases except for the heartbeats of nodes, and those beside the Impostors.
 	Leases    []*coordinationv1.Lease
 	LeasesErr error
 
@@ -44,6 +47,9 @@ type Inventory struct {
 	readAt time.Time
 	// nonCSIProvisioners have PersistentVolumes that are not CSI volumes. NoteVolume adds them.
 	nonCSIProvisioners sets.Set[string]
+	// ignoredNamespaces are the namespaces that have only Impostors, and ignoredLeases are their Leases.
+	ignoredNamespaces sets.Set[string]
+	ignoredLeases     []*coordinationv1.Lease
 }
 
 // Err joins the errors of all lists. It returns nil if the inventory is complete.
@@ -65,7 +71,8 @@ type Survey struct {
 	OnPod func(*corev1.Pod)
 	// OnWorkload, if set, is called likewise with each Deployment, StatefulSet and DaemonSet.
 	OnWorkload func(metav1.Object)
-	// SkipRights skips the slow requests: the review of each sidecar's permissions, and its log.
+	// SkipRights skips the slow requests: the log of each sidecar, and the review of all its
+	// permissions but the one to create PersistentVolumes.
 	SkipRights bool
 }
 
@@ -92,10 +99,22 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 	var inspecting sync.WaitGroup
 	for _, sidecar := range inv.Sidecars {
 		sidecar.PodsErr = inv.PodsErr
-		inspecting.Go(func() { s.readDetails(ctx, sidecar) })
+		inspecting.Go(func() { s.readOptions(ctx, sidecar) })
+	}
+	s.reviewAccess(ctx, inv.Sidecars...)
+	inspecting.Wait()
+
+	inv.setImpostorsAside()
+	for _, sidecar := range inv.Sidecars {
+		inspecting.Go(func() { s.readRightsAndLog(ctx, sidecar) })
 	}
 	inspecting.Wait()
 	return inv
+}
+
+// Records returns the records of operations that are among the Leases.
+func (inv *Inventory) Records() []operations.Record {
+	return recordReader.RecordsOf(inv.Leases)
 }
 
 // listSidecarPods returns the pods that have a sidecar.

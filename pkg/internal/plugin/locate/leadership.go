@@ -9,6 +9,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
@@ -44,6 +45,14 @@ type Leadership struct {
 
 	// lease is the driver's leader Lease, even if it has expired. It is nil if none was found.
 	lease *coordinationv1.Lease
+	// holderLease is the leader Lease or the record that Holder holds. It is nil if Err is set.
+	holderLease *coordinationv1.Lease
+	// isStranger means that holderLease proves nothing, as Inventory.IsStranger decides.
+	isStranger bool
+	// isContested means that leader Leases are held in several namespaces.
+	isContested bool
+	// hasOurLeader means that this program holds any leader Lease, even if another one counts.
+	hasOurLeader bool
 }
 
 // UnknownDriver is the Leadership for a sidecar whose driver is unknown.
@@ -65,7 +74,7 @@ func LeadershipOf(
 			errNoLeases, driver)
 	}
 	if err == nil {
-		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease}
+		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease, holderLease: lease}
 	}
 
 	// A sidecar without leader election still renews the records of its operations.
@@ -73,7 +82,12 @@ func LeadershipOf(
 		isLive := record.Held(now) && now.Sub(Renewed(record.Lease)) <= liveRecordAge
 		servesWholeCluster := record.Operation != nil && record.Operation.Node == ""
 		if isLive && servesWholeCluster && !isLeftByFormerLeader(record.Lease, lease) {
-			return Leadership{Holder: holderOf(record.Lease), Namespace: record.Lease.Namespace, lease: lease}
+			return Leadership{
+				Holder:      holderOf(record.Lease),
+				Namespace:   record.Lease.Namespace,
+				lease:       lease,
+				holderLease: record.Lease,
+			}
 		}
 	}
 	return Leadership{Err: err, lease: lease}
@@ -88,9 +102,30 @@ func isLeftByFormerLeader(record, leaderLease *coordinationv1.Lease) bool {
 	return holderOf(record) == holderOf(leaderLease) || Renewed(record).Before(Renewed(leaderLease))
 }
 
-// Leadership returns which process works for a driver that has these records.
+// Leadership returns which process works for a driver that has these records. Call Assign first.
 func (inv *Inventory) Leadership(driver string, records []operations.Record, now time.Time) Leadership {
-	return LeadershipOf(driver, inv.LeaderLease(driver), inv.LeasesErr, records, now)
+	return inv.leadershipAmong(driver, inv.leaderLeases(driver), inv.LeasesErr, records, now)
+}
+
+// leadershipAmong is like Leadership for leader Leases that were read separately.
+func (inv *Inventory) leadershipAmong(
+	driver string, leases []*coordinationv1.Lease, readErr error, records []operations.Record, now time.Time,
+) Leadership {
+	current := currentLeases(slices.DeleteFunc(leases, inv.Ignores), now)
+	held := leasesHeldAt(current, now)
+
+	l := LeadershipOf(driver, inv.primaryLease(driver, current), readErr, records, now)
+	l.isStranger = l.holderLease != nil && inv.IsStranger(driver, l.holderLease)
+	l.isContested = len(held) > 1
+	l.hasOurLeader = slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
+		return election.IsOwnProgram(holderOf(lease))
+	})
+	return l
+}
+
+// LeaderLease returns the driver's leader Lease, even if it has expired, or nil if it has none.
+func (l Leadership) LeaderLease() *coordinationv1.Lease {
+	return l.lease
 }
 
 // Leadership is for a sidecar whose Driver is unknown, and returns what its Lease shows. It returns

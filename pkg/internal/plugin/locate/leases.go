@@ -21,11 +21,6 @@ import (
 // clockMargin is the tolerated difference between this command's clock and the sidecar's.
 const clockMargin = 30 * time.Second
 
-// LeaderLease returns the leader Lease of a driver, or nil if it has none.
-func (inv *Inventory) LeaderLease(driver string) *coordinationv1.Lease {
-	return primaryLease(inv.leaderLeases(driver))
-}
-
 // leaderLeases returns the leader Leases of a driver in all namespaces.
 func (inv *Inventory) leaderLeases(driver string) []*coordinationv1.Lease {
 	name := election.LeaseName(driver)
@@ -38,25 +33,57 @@ func (inv *Inventory) leaderLeases(driver string) []*coordinationv1.Lease {
 	return leases
 }
 
-// primaryLease returns the first of the currentLeases, or nil if there are no Leases.
-func primaryLease(leases []*coordinationv1.Lease) *coordinationv1.Lease {
-	current := currentLeases(leases)
+// primaryLease returns the one of a driver's current leader Leases that counts, or nil if there are
+// none. That is the first, unless it is a stranger's and another one is not.
+func (inv *Inventory) primaryLease(driver string, current []*coordinationv1.Lease) *coordinationv1.Lease {
 	if len(current) == 0 {
 		return nil
 	}
+	for _, lease := range current {
+		if !election.IsOwnProgram(holderOf(lease)) || !inv.IsStranger(driver, lease) {
+			return lease
+		}
+	}
 	return current[0]
+}
+
+// IsStranger reports whether a Lease is outside the namespaces in which the driver's sidecars keep
+// theirs, while one of those sidecars is certainly real. Any tenant may have written such a Lease, so
+// it doesn't prove that this program serves the driver. Call Assign first.
+func (inv *Inventory) IsStranger(driver string, lease *coordinationv1.Lease) bool {
+	hasRealSidecar := false
+	for _, sidecar := range inv.Sidecars {
+		// In a cluster with one driver, a stranger's Lease is all that keeps Assign from guessing.
+		mayServeDriver := sidecar.Driver == driver || (sidecar.needsGuess() && inv.isOnlyDriver(driver))
+		if !mayServeDriver || sidecar.isDenied() {
+			continue
+		}
+		if sidecar.mayUseLease(lease.Namespace, LastHolder(lease)) {
+			return false
+		}
+		if sidecar.access == accessPermitted && !sidecar.hasNoPods() {
+			hasRealSidecar = true
+		}
+	}
+	return hasRealSidecar
 }
 
 // currentLeases leaves out those of a driver's leader Leases that an earlier installation has left
 // behind. It returns all that were held at the time of the latest renewal or, if none was, the Lease
 // that was renewed last.
-func currentLeases(leases []*coordinationv1.Lease) []*coordinationv1.Lease {
+func currentLeases(leases []*coordinationv1.Lease, now time.Time) []*coordinationv1.Lease {
 	if len(leases) == 0 {
 		return nil
 	}
 
 	newest := slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return Renewed(a).Compare(Renewed(b)) })
-	held := leasesHeldAt(leases, Renewed(newest))
+	latestRenewal := Renewed(newest)
+	if latestRenewal.After(now) {
+		// A date in the future would make every other Lease look expired.
+		latestRenewal = now
+	}
+
+	held := leasesHeldAt(leases, latestRenewal)
 	if len(held) == 0 {
 		return []*coordinationv1.Lease{newest}
 	}
@@ -96,7 +123,7 @@ func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
 	name := lease.Namespace + "/" + lease.Name
 	renewedAt := Renewed(lease).UTC().Format(time.RFC3339)
 	duration := time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second
-	overdue := now.Sub(Renewed(lease)) - duration
+	overdue := now.Sub(Renewed(lease).Add(duration))
 
 	if holderOf(lease) == "" || overdue > clockMargin {
 		lastHolderClause := ""

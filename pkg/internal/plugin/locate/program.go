@@ -29,14 +29,37 @@ const (
 // can have any name, so the proof must come from a running process: a Lease that it holds or,
 // without leader election, a ProvisioningPod.
 func (l Leadership) RunsOurs(sidecars ...*Deployed) bool {
-	if l.Holder != "" {
-		return !l.RunsOriginal()
+	if l.Holder != "" && !election.IsOwnProgram(l.Holder) {
+		return false
 	}
+	return l.leaseProvesOurs(sidecars) || podsProveOurs(sidecars)
+}
 
+// MayRunOurs reports whether a running process claims to be this program, even if a rival keeps
+// RunsOurs from confirming that.
+func (l Leadership) MayRunOurs(sidecars ...*Deployed) bool {
+	return l.hasOurLeader || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
+}
+
+// leaseProvesOurs reports whether this program holds the Lease, and nothing speaks against its holder.
+func (l Leadership) leaseProvesOurs(sidecars []*Deployed) bool {
+	isDeniedHolder := func(sidecar *Deployed) bool {
+		// With a kubeconfig of its own, a sidecar doesn't need the permissions of its service account.
+		usesAccount := sidecar != nil && sidecar.Options != nil && !sidecar.Options.OwnKubeconfig
+		return usesAccount && sidecar.isDenied() && len(sidecar.Leaders(l)) > 0
+	}
+	return election.IsOwnProgram(l.Holder) && !l.isStranger && !slices.ContainsFunc(sidecars, isDeniedHolder)
+}
+
+// podsProveOurs reports whether there are sidecars with pods, and each of them has a ProvisioningPod.
+func podsProveOurs(sidecars []*Deployed) bool {
 	confirmed := false
 	for _, sidecar := range sidecars {
 		if sidecar.hasNoPods() {
 			continue
+		}
+		if sidecar.isDenied() {
+			return false // Any tenant can imitate the probe and the log.
 		}
 		// An old pod that is still running or stopping may run the other program.
 		if sidecar.ProvisioningPod() == "" || sidecar.isRollingOut() || sidecar.HasStoppingPod() {
@@ -51,8 +74,11 @@ func (l Leadership) RunsOurs(sidecars ...*Deployed) bool {
 // A nil sidecar stands for one that cannot be seen.
 func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
 	// The holder of a Lease tells more than an image, whose name is the same for both programs.
-	if l.Holder != "" {
-		return !election.IsOwnProgram(l.Holder)
+	if l.Holder != "" && !election.IsOwnProgram(l.Holder) {
+		return true
+	}
+	if l.Holder != "" && !l.isStranger {
+		return false
 	}
 	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayRunThisProgram)
 }

@@ -23,6 +23,10 @@ import (
 // This file interprets records. A record is a Lease in which the sidecar stores an operation, that
 // is, its CreateVolume request for one claim, until the volume has a PersistentVolume.
 
+// recordReader reads the records of all namespaces, where any tenant can write some. A request can be
+// as long as the annotations of an object, so that compression gains a tenant nothing.
+var recordReader = operations.Reader{MaxRequestBytes: 256 << 10}
+
 // Described returns the operation that a record describes, and never nil. If the sidecar cannot
 // replay the record, for example because it is a copy from a backup, the result is a partial
 // operation: it has only the names that can be read, and no request.

@@ -1,6 +1,7 @@
 package locate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,23 +29,25 @@ type Search struct {
 	// Node is the node whose records are read if Leases can only be read by name. It is empty unless
 	// the sidecar runs in node deployment.
 	Node string
+	// Inventory, if set, tells which Leases to believe. Its sidecars must be assigned.
+	Inventory *Inventory
 }
 
 // Operations returns the records of unfinished CreateVolume operations, from as much of the cluster
 // as the user is allowed to read. unseen says which part was left out, and is nil if none was.
 func (s Search) Operations(ctx context.Context) (records []operations.Record, unseen, err error) {
 	leasesIn := s.Client.CoordinationV1().Leases
-	records, err = operations.ListByLabel(ctx, leasesIn(metav1.NamespaceAll), s.Driver)
+	records, err = recordReader.ListByLabel(ctx, leasesIn(metav1.NamespaceAll), s.Driver)
 
 	if apierrors.IsForbidden(err) && s.Namespace != "" {
 		unseen = errors.New("no permission to list Leases in other namespaces (see explain-rights.yaml)")
-		records, err = operations.ListByLabel(ctx, leasesIn(s.Namespace), s.Driver)
+		records, err = recordReader.ListByLabel(ctx, leasesIn(s.Namespace), s.Driver)
 
 		// The last resort is to read the Leases by their names, which are derived from the driver's.
 		if apierrors.IsForbidden(err) && s.Driver != "" {
 			unseen = errors.New("no permission to list the Leases of other nodes and namespaces " +
 				"(see explain-rights.yaml)")
-			records, err = operations.List(ctx, operations.Config{
+			records, err = recordReader.List(ctx, operations.Config{
 				Leases:    leasesIn(s.Namespace),
 				LeaseName: election.LeaseName(s.Driver),
 				Driver:    s.Driver,
@@ -72,7 +75,7 @@ func (s Search) Leadership(ctx context.Context, records []operations.Record, now
 			leases = append(leases, lease)
 		}
 	}
-	return LeadershipOf(s.Driver, primaryLease(leases), listErr, records, now)
+	return cmp.Or(s.Inventory, &Inventory{}).leadershipAmong(s.Driver, leases, listErr, records, now)
 }
 
 // Pod reads the pod of the process that works for the driver.

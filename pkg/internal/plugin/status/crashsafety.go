@@ -94,7 +94,7 @@ func areArgumentsVisible(sidecars []*locate.Deployed) bool {
 func (d *driver) lastRecordWrite() time.Time {
 	var last time.Time
 	for _, lease := range d.Leases {
-		if lease.Labels[wellknown.LabelOperationsOf] != d.name {
+		if lease.Labels[wellknown.LabelOperationsOf] != d.name || d.IsStranger(d.name, lease) {
 			continue
 		}
 		if created := lease.CreationTimestamp.Time; created.After(last) {

@@ -76,7 +76,7 @@ func (d *driver) isRelevant() bool {
 		return true
 	}
 	// A leader Lease shows that a sidecar has stopped, and a failed list may hide a sidecar.
-	mayHaveUnseenSidecar := d.LeaderLease(d.name) != nil || d.Err() != nil
+	mayHaveUnseenSidecar := d.leadership().LeaderLease() != nil || d.Err() != nil
 	return mayHaveUnseenSidecar && len(d.volumes) > 0
 }
 

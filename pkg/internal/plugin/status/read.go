@@ -127,7 +127,7 @@ func read(
 	}
 	s.readRebindCandidates(ctx, client)
 
-	s.records = operations.RecordsOf(s.Leases)
+	s.records = s.Records()
 	s.recordsErr = s.LeasesErr
 	return s, context.Cause(ctx)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -34,8 +35,9 @@ func (d *driver) sidecarReport() *sidecarReport {
 
 	// Even a sidecar that has stopped leaves evidence of its program: only csi-provisioner records
 	// operations, and the leader Lease remembers its last holder.
-	leaderLease := d.LeaderLease(d.name)
-	wasLastLeader := leaderLease != nil && election.IsOwnProgram(locate.LastHolder(leaderLease))
+	leaderLease := leadership.LeaderLease()
+	isLeaseBelieved := leaderLease != nil && !d.IsStranger(d.name, leaderLease)
+	wasLastLeader := isLeaseBelieved && election.IsOwnProgram(locate.LastHolder(leaderLease))
 	isCSIProvisioner := leadership.RunsOurs(sidecars...) || d.isRecent(lastRecordWrite) || wasLastLeader
 	if result.Program == unknown && isCSIProvisioner {
 		result.Program = programCSIProvisioner
@@ -43,6 +45,21 @@ func (d *driver) sidecarReport() *sidecarReport {
 
 	result.CrashSafe, result.CrashSafeCause = d.crashSafety(result, sidecars, lastRecordWrite)
 	return result
+}
+
+// impostorWarnings returns one warning for all ignored workloads in the view, if there are any.
+func (s *snapshot) impostorWarnings(v view) []string {
+	names := sets.New[string]()
+	for _, impostor := range s.Impostors {
+		if v.showsNamespace(impostor.Pod.Namespace) {
+			names.Insert(impostor.Workload.String())
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{"workloads that look like a sidecar, but may not create PersistentVolumes, " +
+		"are ignored together with their Leases: " + waits.Enumerate(sets.List(names), ", ")}
 }
 
 // unassignedSidecars returns the sidecars whose driver is unknown.

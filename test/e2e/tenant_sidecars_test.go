@@ -1,0 +1,447 @@
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/apiproxy"
+	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
+)
+
+const (
+	stagedDriver = "staged.example.com"
+	stagedLease  = "staged-example-com"
+	// These are the forms of a holderIdentity. That of this program follows the name of a pod.
+	ourSuffix           = "_0123456789abcdef"
+	namelessOriginal    = "1796005571155-9201-" + stagedLease
+	stagedOriginalImage = "mirror.example.com/sig-storage/csi-provisioner:v6"
+)
+
+// stage is a control plane without controllers, on which sidecars are only objects. The accounts in
+// the namespaces storage and moved have the shipped permissions, and those in guest have none. The
+// namespace shop has a PVC of the class plain, and one of the class kept, which has a delay of 72h.
+type stage struct {
+	tb     testing.TB
+	c      *cluster.Cluster
+	tenant tenant
+	// kubeconfig and flags are those with which the commands run.
+	kubeconfig string
+	flags      []string
+}
+
+func newStage(tb testing.TB) *stage {
+	tb.Helper()
+	cluster.Long(tb, "it needs a control plane of its own")
+	c := cluster.StartForTest(tb, cluster.Options{NoControllerManager: true})
+	core := c.Client().CoreV1()
+	for _, namespace := range []string{"storage", "moved", "leases", "shop"} {
+		cluster.Create(tb, core.Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+	}
+	sidecar.Account(tb, c, "storage")
+	sidecar.Account(tb, c, "moved")
+
+	classes := c.Client().StorageV1().StorageClasses()
+	cluster.Create(tb, classes.Create, fixture.Class("plain").Provisioner(stagedDriver).Obj())
+	cluster.Create(tb, classes.Create, fixture.Class("kept").Provisioner(stagedDriver).Annotation(wellknown.AnnDeleteDelay, "72h").Obj())
+
+	s := &stage{tb: tb, c: c, tenant: newTenant(tb, c, "guest"), kubeconfig: c.Kubeconfig()}
+	for _, name := range []string{"plain", "kept"} {
+		builder := fixture.Claim(name).Namespace("shop").Class(name).For(stagedDriver).Bound("pv-" + name)
+		claim := cluster.Create(tb, core.PersistentVolumeClaims("shop").Create, builder.Obj())
+		claim.Status = builder.Obj().Status
+		_, err := core.PersistentVolumeClaims("shop").UpdateStatus(tb.Context(), claim, metav1.UpdateOptions{})
+		s.check(err)
+		s.createVolume("pv-"+name, name, claim, corev1.VolumeBound)
+	}
+	s.createVolume("pv-gone", "kept", fixture.Claim("gone").Namespace("shop").UID("gone").Obj(), corev1.VolumeReleased)
+	return s
+}
+
+func (s *stage) check(err error) {
+	s.tb.Helper()
+	if err != nil {
+		s.tb.Fatal(err)
+	}
+}
+
+func (s *stage) createVolume(name, class string, claim *corev1.PersistentVolumeClaim, phase corev1.PersistentVolumePhase) {
+	s.tb.Helper()
+	pvs := s.c.Client().CoreV1().PersistentVolumes()
+	pv := cluster.Create(s.tb, pvs.Create, fixture.PV(name).Class(class).ProvisionedBy(stagedDriver).BoundTo(claim).Obj())
+	pv.Status.Phase = phase
+	_, err := pvs.UpdateStatus(s.tb.Context(), pv, metav1.UpdateOptions{})
+	s.check(err)
+}
+
+// authorIn returns the client of the user who writes in the namespace.
+func (s *stage) authorIn(namespace string) kubernetes.Interface {
+	if namespace == s.tenant.namespace {
+		return s.tenant
+	}
+	return s.c.Client()
+}
+
+// run creates a pod, and reports it as ready.
+func (s *stage) run(namespace string, pod *corev1.Pod) {
+	s.tb.Helper()
+	pod = cluster.Create(s.tb, s.authorIn(namespace).CoreV1().Pods(namespace).Create, pod)
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(time.Now().Add(-time.Hour))}}
+	pod.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: pod.Spec.Containers[0].Name, Ready: true, State: running}}
+	_, err := s.c.Client().CoreV1().Pods(namespace).UpdateStatus(s.tb.Context(), pod, metav1.UpdateOptions{})
+	s.check(err)
+}
+
+func (s *stage) createLease(namespace string, lease *coordinationv1.Lease) {
+	s.tb.Helper()
+	cluster.Create(s.tb, s.authorIn(namespace).CoordinationV1().Leases(namespace).Create, lease)
+}
+
+func (s *stage) hold(namespace, holder string) {
+	s.createLease(namespace, heldLease(stagedLease, holder))
+}
+
+// lead runs this program as the leader in a namespace.
+func (s *stage) lead(namespace string, args ...string) {
+	s.run(namespace, podLikeSidecar("in-"+namespace, "", append(args, "--leader-election")...))
+	s.hold(namespace, "in-"+namespace+ourSuffix)
+}
+
+func originalPod(driver string, args ...string) *corev1.Pod {
+	pod := podLikeSidecar("original", driver, args...)
+	pod.Spec.Containers[0].Image = stagedOriginalImage
+	return pod
+}
+
+// probedPod returns a pod without leader election whose readiness shows that it runs this program.
+func probedPod(args ...string) *corev1.Pod {
+	pod := podLikeSidecar("probed", stagedDriver, append(args, "--http-endpoint=:8080")...)
+	probe := corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/readyz", Port: intstr.FromInt32(8080)}}
+	pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{ProbeHandler: probe}
+	return pod
+}
+
+// answerReviews makes the commands use an API server that answers SubjectAccessReviews with an error.
+func (s *stage) answerReviews(code int, reason metav1.StatusReason) {
+	s.kubeconfig = apiproxy.Start(s.tb, s.kubeconfig, apiproxy.Hooks{Request: func(w http.ResponseWriter, r *http.Request) bool {
+		isReview := strings.HasSuffix(r.URL.Path, "/subjectaccessreviews")
+		if isReview {
+			apiproxy.Fail(w, code, reason)
+		}
+		return isReview
+	}})
+}
+
+// clear removes all sidecars and Leases.
+func (s *stage) clear() {
+	ctx := context.WithoutCancel(s.tb.Context())
+	admin := s.c.Client()
+	for _, namespace := range []string{"storage", "moved", "leases", "guest"} {
+		s.check(admin.CoreV1().Pods(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
+		s.check(admin.AppsV1().Deployments(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
+		s.check(admin.CoordinationV1().Leases(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
+	}
+}
+
+// verdicts are what the commands say about the driver.
+type verdicts struct {
+	// Status is the exit code of status and the sidecar's state, followed by "warns" for an impostor.
+	Status string
+	// Plain and Kept say what deleting a PVC of that class does: "deleted" or its delay, followed by
+	// "?" unless csi-provisioner is confirmed to serve the driver.
+	Plain, Kept string
+	// Undelete is the exit code of rescuing a released volume of the class kept.
+	Undelete int
+}
+
+type fate struct {
+	Name, Outcome, Delay string
+	Served               bool
+}
+
+func (f fate) String() string {
+	summary := cmp.Or(f.Delay, strings.ToLower(f.Outcome))
+	if !f.Served {
+		summary += "?"
+	}
+	return summary
+}
+
+// ask runs a command, and returns its exit code and its output.
+func (s *stage) ask(t *testing.T, command string) (code int, stdout []byte) {
+	t.Helper()
+	words := strings.Fields(command)
+	code, out, stderr := runCommand(t, sidecar.Options{Kubeconfig: s.kubeconfig, Args: s.flags}, words[0], words[1:]...)
+	t.Logf("$ %s\n%s%sexit code %d", command, out, stderr, code)
+	return code, []byte(out)
+}
+
+// verdicts asks the commands, and checks that status and explain agree.
+func (s *stage) verdicts(t *testing.T) verdicts {
+	t.Helper()
+	var status struct {
+		Drivers  []struct{ Sidecar struct{ State string } }
+		Classes  []fate
+		Warnings []string
+	}
+	code, output := s.ask(t, "status -o json")
+	s.check(json.Unmarshal(output, &status))
+
+	got := verdicts{Status: fmt.Sprint(code, " ", status.Drivers[0].Sidecar.State), Kept: status.Classes[0].String(), Plain: status.Classes[1].String()}
+	for _, warning := range status.Warnings {
+		if strings.Contains(warning, "look like a sidecar") {
+			got.Status += " warns"
+		}
+	}
+	for _, class := range status.Classes {
+		var explained struct{ OnDeletion fate }
+		_, output := s.ask(t, "explain -o json -n shop "+class.Name)
+		s.check(json.Unmarshal(output, &explained))
+		expect(t, explained.OnDeletion.String() == class.String(), "explain to agree with "+class.String(), explained)
+	}
+	got.Undelete, _ = s.ask(t, "undelete -n shop gone --dry-run")
+	return got
+}
+
+type stagedCase struct {
+	arrange func(*stage)
+	want    verdicts
+}
+
+// honestInstallations must get the same answers whatever is done against impostors.
+func honestInstallations() map[string]stagedCase {
+	flagsDelay := verdicts{"0 active", "1h", "72h", 0}
+	return map[string]stagedCase{
+		"the delay of a flag":  {func(s *stage) { s.lead("storage", "--delete-delay=1h") }, flagsDelay},
+		"the delay of a class": {func(s *stage) { s.lead("storage") }, verdicts{"0 active", "deleted", "72h", 0}},
+		"Leases in another namespace": {func(s *stage) {
+			s.run("storage", podLikeSidecar("a", "", "--delete-delay=1h", "--leader-election", "--leader-election-namespace=leases"))
+			s.hold("leases", "a"+ourSuffix)
+		}, flagsDelay},
+		"a script that hides the namespace of the Leases": {func(s *stage) {
+			pod := podLikeSidecar("a", stagedDriver)
+			pod.Spec.Containers[0].Command = []string{"sh", "start.sh"}
+			s.run("storage", pod)
+			s.hold("leases", "a"+ourSuffix)
+		}, verdicts{"0 active", "unknown", "72h", 0}},
+		"no leader election": {func(s *stage) { s.run("storage", probedPod("--delete-delay=1h")) }, flagsDelay},
+		"node deployment":    {func(s *stage) { s.run("storage", probedPod("--delete-delay=1h", "--node-deployment")) }, flagsDelay},
+		"a sidecar outside the cluster": {
+			func(s *stage) { s.hold("leases", "elsewhere"+ourSuffix) }, verdicts{"0 active", "unknown", "72h", 0},
+		},
+		"a managed original": {func(s *stage) { s.hold("leases", namelessOriginal) }, verdicts{"0 active", "unknown?", "72h?", 1}},
+		"a migration whose original still leads": {func(s *stage) {
+			s.run("storage", originalPod("", "--leader-election"))
+			s.run("storage", podLikeSidecar("ours", stagedDriver, "--leader-election", "--delete-delay=1h"))
+			s.hold("storage", "original")
+		}, verdicts{"0 active", "deleted?", "72h?", 1}},
+		"a migration whose new account lacks its role": {func(s *stage) {
+			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(originalPod(stagedDriver), 0))
+			s.run("guest", podLikeSidecar("ours", stagedDriver, "--leader-election"))
+		}, verdicts{"1 down", "unknown?", "72h?", 1}},
+		"a driver that has moved": {func(s *stage) {
+			old := podLikeSidecar("old", stagedDriver, "--leader-election")
+			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(old, 0))
+			expired := heldLease(stagedLease, "old-5d8f7c6b9d-x2x7q"+ourSuffix)
+			expired.Spec.RenewTime.Time = time.Now().Add(-2 * time.Hour)
+			s.createLease("storage", expired)
+			s.lead("moved", "--delete-delay=1h")
+		}, flagsDelay},
+		"a caller who may not ask for reviews": {func(s *stage) {
+			s.lead("storage", "--delete-delay=1h")
+			s.answerReviews(http.StatusForbidden, metav1.StatusReasonForbidden)
+		}, flagsDelay},
+		"reviews that fail": {func(s *stage) {
+			s.lead("storage", "--delete-delay=1h")
+			s.run("moved", podLikeSidecar("standby", stagedDriver, "--leader-election", "--leader-election-namespace=storage"))
+			s.answerReviews(http.StatusInternalServerError, metav1.StatusReasonInternalError)
+		}, flagsDelay},
+		"a sidecar with its own kubeconfig, and the flag": {func(s *stage) {
+			s.lead("guest", "--kubeconfig=/own", "--delete-delay=1h")
+			s.flags = []string{"--delete-delay=1h"}
+		}, flagsDelay},
+	}
+}
+
+func impostors() map[string]stagedCase {
+	ignored := verdicts{"0 active warns", "deleted", "72h", 0}
+	return map[string]stagedCase{
+		"a test copy": {func(s *stage) {
+			s.lead("storage")
+			s.run("guest", podLikeSidecar("copy", stagedDriver, "--leader-election"))
+			s.run("guest", podLikeSidecar("of-another-driver", ""))
+		}, ignored},
+		"a test copy of the original that leads": {func(s *stage) {
+			s.lead("storage")
+			s.run("guest", originalPod(stagedDriver, "--leader-election"))
+			s.hold("guest", namelessOriginal)
+		}, ignored},
+		"a hosted control plane": {func(s *stage) {
+			s.lead("storage")
+			s.run("guest", originalPod(stagedDriver, "--leader-election", "--kubeconfig=/guest"))
+		}, ignored},
+		"a pod with a delay, and a Lease": {func(s *stage) {
+			s.lead("storage")
+			s.lead("guest", "--delete-delay=720h")
+		}, ignored},
+		"a pod that names the namespace of the real Leases": {func(s *stage) {
+			s.lead("storage")
+			s.run("guest", podLikeSidecar("in-storage", "", "--delete-delay=720h", "--leader-election", "--leader-election-namespace=storage"))
+		}, ignored},
+		"a pod and a Lease beside a managed original": {func(s *stage) {
+			s.hold("leases", namelessOriginal)
+			s.lead("guest", "--delete-delay=720h")
+		}, verdicts{"0 active warns", "unknown?", "72h?", 1}},
+		"a pod and a Lease beside an original without election": {func(s *stage) {
+			s.run("storage", originalPod(""))
+			s.lead("guest", "--delete-delay=720h")
+		}, verdicts{"0 active warns", "deleted?", "72h?", 1}},
+		"a pod named like a leader outside the cluster": {func(s *stage) {
+			s.hold("leases", "elsewhere"+ourSuffix)
+			s.run("guest", podLikeSidecar("elsewhere", stagedDriver, "--leader-election", "--delete-delay=720h"))
+		}, verdicts{"0 active warns", "unknown", "72h", 0}},
+		"a pod and a Lease, and no other sidecar": {
+			func(s *stage) { s.lead("guest", "--delete-delay=720h") }, verdicts{"1 down", "unknown?", "72h?", 1},
+		},
+		"a probed pod, and no other sidecar": {
+			func(s *stage) { s.run("guest", probedPod("--delete-delay=720h")) }, verdicts{"1 down", "unknown?", "72h?", 1},
+		},
+		"a sidecar with its own kubeconfig": {
+			func(s *stage) { s.lead("guest", "--kubeconfig=/own", "--delete-delay=1h") }, verdicts{"0 active", "unknown", "72h", 0},
+		},
+		"a bare Lease beside our leader": {func(s *stage) {
+			s.lead("storage", "--delete-delay=1h")
+			s.hold("guest", "in-storage"+ourSuffix)
+		}, verdicts{"1 down", "unknown", "72h", 0}},
+		"a bare Lease beside an original without election": {func(s *stage) {
+			s.run("storage", originalPod(stagedDriver))
+			s.hold("guest", "original"+ourSuffix)
+		}, verdicts{"0 active", "deleted?", "72h?", 1}},
+		"a bare Lease beside the only driver's unnamed original": {func(s *stage) {
+			s.run("storage", originalPod(""))
+			s.hold("guest", "nobody"+ourSuffix)
+		}, verdicts{"0 active", "unknown?", "72h?", 1}},
+		"a Lease from the future beside a managed original": {func(s *stage) {
+			s.hold("leases", namelessOriginal)
+			lease := heldLease(stagedLease, "nobody"+ourSuffix)
+			lease.Spec.RenewTime.Time = time.Now().AddDate(1, 0, 0)
+			s.createLease("guest", lease)
+		}, verdicts{"1 down", "unknown?", "72h?", 1}},
+	}
+}
+
+// The cases run one after the other, because the commands look at the whole cluster.
+func TestWhoIsTheSidecar(t *testing.T) {
+	t.Parallel()
+	shared := newStage(t)
+	onStage := func(t *testing.T) *stage {
+		s := new(*shared)
+		s.tb = t
+		t.Cleanup(s.clear)
+		return s
+	}
+
+	for group, cases := range map[string]map[string]stagedCase{"honest": honestInstallations(), "impostor": impostors()} {
+		for name, tc := range cases {
+			t.Run(group+"/"+name, func(t *testing.T) {
+				s := onStage(t)
+				tc.arrange(s)
+				if diff := gocmp.Diff(tc.want, s.verdicts(t)); diff != "" {
+					t.Errorf("verdicts (-want +got):\n%s", diff)
+				}
+			})
+		}
+	}
+
+	t.Run("check ignores the Lease of an impostor", func(t *testing.T) {
+		s := onStage(t)
+		s.lead("storage")
+		s.lead("guest")
+		_, output := s.ask(t, "check -n storage pod/in-storage -o wide")
+		wantOutput(t, string(output), "in-storage"+ourSuffix+" holds Lease")
+	})
+
+	t.Run("honest/print-rights finds the driver of a denied workload by its Lease", func(t *testing.T) {
+		s := onStage(t)
+		classes := s.c.Client().StorageV1().StorageClasses()
+		cluster.Create(t, classes.Create, fixture.Class("other").Provisioner("other.example.com").Obj())
+		defer func() { s.check(classes.Delete(t.Context(), "other", metav1.DeleteOptions{})) }()
+		s.lead("storage")
+		s.lead("guest")
+		_, output := s.ask(t, "check -n guest pod/in-guest --print-rights")
+		wantOutput(t, string(output), "kind: ClusterRoleBinding")
+	})
+
+	t.Run("reviews grow only with the accounts", func(t *testing.T) {
+		s := onStage(t)
+		var reviews atomic.Int32
+		s.kubeconfig = interceptAPI(t, s.kubeconfig, func(_ http.ResponseWriter, r *http.Request) bool {
+			if strings.HasSuffix(r.URL.Path, "/subjectaccessreviews") {
+				reviews.Add(1)
+			}
+			return false
+		})
+		s.lead("storage")
+		for i := range 20 {
+			s.run("guest", podLikeSidecar(fmt.Sprint("copy-", i), stagedDriver))
+		}
+
+		// status asks about five more permissions of the sidecar that it believes.
+		for command, want := range map[string]int32{"status": 2 + 5, "deleted -A": 2, "explain -n shop kept": 1 + 5} {
+			reviews.Store(0)
+			s.ask(t, command)
+			expect(t, reviews.Load() == want, fmt.Sprint(want, " reviews by ", command), reviews.Load())
+		}
+	})
+}
+
+// BenchmarkStatusBesideImpostors runs status of this build and of the last release in turns, beside 200
+// workloads that look like sidecars and have an account each, with a round trip of 30 ms.
+func BenchmarkStatusBesideImpostors(b *testing.B) {
+	s := newStage(b)
+	s.lead("storage")
+	for i := range 200 {
+		pod := podLikeSidecar(fmt.Sprint("copy-", i), stagedDriver)
+		pod.Spec.ServiceAccountName = pod.Name
+		cluster.Create(b, s.tenant.AppsV1().Deployments("guest").Create, deploymentOf(pod, 1))
+	}
+	relay, err := s.c.NewRelay()
+	s.check(err)
+	defer relay.Close()
+	relay.SetDelay(30 * time.Millisecond)
+
+	binaries := []string{sidecar.Binary(b), earlierRelease(b, lastRelease)}
+	seconds := map[string]float64{}
+	turns := slices.Clone(binaries)
+	for b.Loop() {
+		for _, binary := range turns {
+			start := time.Now()
+			output, err := exec.CommandContext(b.Context(), binary, "status", "--kubeconfig="+s.kubeconfig, "--master="+relay.URL()).Output()
+			if !strings.Contains(string(output), "guest/copy-0") {
+				b.Fatalf("%v: %s", err, output)
+			}
+			seconds[binary] += time.Since(start).Seconds()
+		}
+		slices.Reverse(turns)
+	}
+	b.ReportMetric(seconds[binaries[0]]/float64(b.N), "status-s/op")
+	b.ReportMetric(seconds[binaries[0]]/seconds[binaries[1]], "this/last")
+}
