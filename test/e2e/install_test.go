@@ -26,7 +26,12 @@ func (s *environment) createPodOf(namespace string, template *corev1.PodTemplate
 	s.t.Helper()
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "sidecar-", Labels: template.Labels}, Spec: template.Spec}
 	pod.Spec.SchedulerName = "none"
-	return cluster.Create(s.t, s.Client.CoreV1().Pods(namespace).Create, pod)
+	pods := s.Client.CoreV1().Pods(namespace)
+	pod = cluster.Create(s.t, pods.Create, pod)
+
+	// If the pod outlived its driver's class, the commands of other tests might take it for their sidecar.
+	s.cleanUp(func(ctx context.Context) error { return pods.Delete(ctx, pod.Name, metav1.DeleteOptions{}) })
+	return pod
 }
 
 // reportContainers writes the status of each container, as a kubelet would.

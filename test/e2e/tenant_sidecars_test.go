@@ -29,6 +29,7 @@ import (
 
 const (
 	stagedDriver = "staged.example.com"
+	secondDriver = "the-second.example.com"
 	stagedLease  = "staged-example-com"
 	// These are the forms of a holderIdentity. That of this program follows the name of a pod.
 	ourSuffix           = "_0123456789abcdef"
@@ -63,6 +64,7 @@ func newStage(tb testing.TB) *stage {
 	cluster.Create(tb, classes.Create, fixture.Class("plain").Provisioner(stagedDriver).Obj())
 	cluster.Create(tb, classes.Create, fixture.Class("kept").Provisioner(stagedDriver).Annotation(wellknown.AnnDeleteDelay, "72h").Obj())
 
+	cluster.Create(tb, core.ServiceAccounts(metav1.NamespaceSystem).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: sidecar.AccountName}})
 	s := &stage{tb: tb, c: c, tenant: newTenant(tb, c, "guest"), kubeconfig: c.Kubeconfig()}
 	for _, name := range []string{"plain", "kept"} {
 		builder := fixture.Claim(name).Namespace("shop").Class(name).For(stagedDriver).Bound("pv-" + name)
@@ -139,6 +141,15 @@ func probedPod(args ...string) *corev1.Pod {
 	return pod
 }
 
+// addSecondDriver adds a class for a driver whose name sorts after the staged one.
+func (s *stage) addSecondDriver() {
+	classes := s.c.Client().StorageV1().StorageClasses()
+	cluster.Create(s.tb, classes.Create, fixture.Class("second").Provisioner(secondDriver).Obj())
+	s.tb.Cleanup(func() {
+		s.check(classes.Delete(context.WithoutCancel(s.tb.Context()), "second", metav1.DeleteOptions{}))
+	})
+}
+
 // answerReviews makes the commands use an API server that answers SubjectAccessReviews with an error.
 func (s *stage) answerReviews(code int, reason metav1.StatusReason) {
 	s.kubeconfig = apiproxy.Start(s.tb, s.kubeconfig, apiproxy.Hooks{Request: func(w http.ResponseWriter, r *http.Request) bool {
@@ -154,7 +165,7 @@ func (s *stage) answerReviews(code int, reason metav1.StatusReason) {
 func (s *stage) clear() {
 	ctx := context.WithoutCancel(s.tb.Context())
 	admin := s.c.Client()
-	for _, namespace := range []string{"storage", "moved", "leases", "guest"} {
+	for _, namespace := range []string{"storage", "moved", "leases", "guest", metav1.NamespaceSystem} {
 		s.check(admin.CoreV1().Pods(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
 		s.check(admin.AppsV1().Deployments(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
 		s.check(admin.CoordinationV1().Leases(namespace).DeleteCollection(ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
@@ -170,6 +181,11 @@ type verdicts struct {
 	Plain, Kept string
 	// Undelete is the exit code of rescuing a released volume of the class kept.
 	Undelete int
+}
+
+type driverSection struct {
+	Name    string
+	Sidecar struct{ State string }
 }
 
 type fate struct {
@@ -198,20 +214,25 @@ func (s *stage) ask(t *testing.T, command string) (code int, stdout []byte) {
 func (s *stage) verdicts(t *testing.T) verdicts {
 	t.Helper()
 	var status struct {
-		Drivers  []struct{ Sidecar struct{ State string } }
+		Drivers  []driverSection
 		Classes  []fate
 		Warnings []string
 	}
 	code, output := s.ask(t, "status -o json")
 	s.check(json.Unmarshal(output, &status))
 
-	got := verdicts{Status: fmt.Sprint(code, " ", status.Drivers[0].Sidecar.State), Kept: status.Classes[0].String(), Plain: status.Classes[1].String()}
+	staged := slices.IndexFunc(status.Drivers, func(section driverSection) bool { return section.Name == stagedDriver })
+	got := verdicts{
+		Status: fmt.Sprint(code, " ", status.Drivers[staged].Sidecar.State),
+		Kept:   status.Classes[0].String(),
+		Plain:  status.Classes[1].String(),
+	}
 	for _, warning := range status.Warnings {
 		if strings.Contains(warning, "look like a sidecar") {
 			got.Status += " warns"
 		}
 	}
-	for _, class := range status.Classes {
+	for _, class := range status.Classes[:2] {
 		var explained struct{ OnDeletion fate }
 		_, output := s.ask(t, "explain -o json -n shop "+class.Name)
 		s.check(json.Unmarshal(output, &explained))
@@ -253,10 +274,6 @@ func honestInstallations() map[string]stagedCase {
 			s.run("storage", podLikeSidecar("ours", stagedDriver, "--leader-election", "--delete-delay=1h"))
 			s.hold("storage", "original")
 		}, verdicts{"0 active", "deleted?", "72h?", 1}},
-		"a migration whose new account lacks its role": {func(s *stage) {
-			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(originalPod(stagedDriver), 0))
-			s.run("guest", podLikeSidecar("ours", stagedDriver, "--leader-election"))
-		}, verdicts{"1 down", "unknown?", "72h?", 1}},
 		"a driver that has moved": {func(s *stage) {
 			old := podLikeSidecar("old", stagedDriver, "--leader-election")
 			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(old, 0))
@@ -324,6 +341,15 @@ func impostors() map[string]stagedCase {
 		"a probed pod, and no other sidecar": {
 			func(s *stage) { s.run("guest", probedPod("--delete-delay=720h")) }, verdicts{"1 down", "unknown?", "72h?", 1},
 		},
+		"a migration whose new account lacks its role": {func(s *stage) {
+			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(originalPod(stagedDriver), 0))
+			s.run("guest", podLikeSidecar("ours", stagedDriver, "--leader-election"))
+		}, verdicts{"1 down", "unknown?", "72h?", 1}},
+		"a migration in which a denied sidecar has taken the lead": {func(s *stage) {
+			s.run("storage", podLikeSidecar("ours", stagedDriver, "--leader-election", "--leader-election-namespace=leases"))
+			s.run("guest", originalPod(stagedDriver, "--leader-election", "--leader-election-namespace=leases"))
+			s.hold("leases", "original")
+		}, verdicts{"1 down", "unknown?", "72h?", 1}},
 		"a sidecar with its own kubeconfig": {
 			func(s *stage) { s.lead("guest", "--kubeconfig=/own", "--delete-delay=1h") }, verdicts{"0 active", "unknown", "72h", 0},
 		},
@@ -335,10 +361,33 @@ func impostors() map[string]stagedCase {
 			s.run("storage", originalPod(stagedDriver))
 			s.hold("guest", "original"+ourSuffix)
 		}, verdicts{"0 active", "deleted?", "72h?", 1}},
-		"a bare Lease beside the only driver's unnamed original": {func(s *stage) {
+		"a bare Lease beside an unnamed original": {func(s *stage) {
+			s.addSecondDriver()
+			s.run("moved", podLikeSidecar("second", secondDriver))
 			s.run("storage", originalPod(""))
 			s.hold("guest", "nobody"+ourSuffix)
 		}, verdicts{"0 active", "unknown?", "72h?", 1}},
+		"a test copy that stays listed for another driver": {func(s *stage) {
+			s.addSecondDriver()
+			s.lead("storage")
+			s.run("guest", originalPod("", "--leader-election"))
+			s.hold("guest", namelessOriginal)
+		}, verdicts{"1 active", "deleted", "72h", 0}},
+		"a test copy in kube-system": {func(s *stage) {
+			s.lead("storage")
+			s.run(metav1.NamespaceSystem, originalPod("", "--leader-election"))
+			s.hold(metav1.NamespaceSystem, "original")
+		}, ignored},
+		"a pod that claims the Lease of a managed original": {func(s *stage) {
+			s.hold(metav1.NamespaceSystem, namelessOriginal)
+			s.run("guest", originalPod(stagedDriver, "--leader-election", "--leader-election-namespace=kube-system"))
+		}, verdicts{"0 active warns", "unknown?", "72h?", 1}},
+		"a copy of another chart beside the Lease of a sidecar outside the cluster": {func(s *stage) {
+			s.addSecondDriver()
+			s.run("moved", podLikeSidecar("second", secondDriver))
+			s.run("guest", podLikeSidecar("copy", secondDriver))
+			s.hold("guest", "elsewhere"+ourSuffix)
+		}, verdicts{"0 active warns", "unknown", "72h", 0}},
 		"a Lease from the future beside a managed original": {func(s *stage) {
 			s.hold("leases", namelessOriginal)
 			lease := heldLease(stagedLease, "nobody"+ourSuffix)
@@ -381,9 +430,7 @@ func TestWhoIsTheSidecar(t *testing.T) {
 
 	t.Run("honest/print-rights finds the driver of a denied workload by its Lease", func(t *testing.T) {
 		s := onStage(t)
-		classes := s.c.Client().StorageV1().StorageClasses()
-		cluster.Create(t, classes.Create, fixture.Class("other").Provisioner("other.example.com").Obj())
-		defer func() { s.check(classes.Delete(t.Context(), "other", metav1.DeleteOptions{})) }()
+		s.addSecondDriver()
 		s.lead("storage")
 		s.lead("guest")
 		_, output := s.ask(t, "check -n guest pod/in-guest --print-rights")

@@ -305,6 +305,12 @@ func (n *neighbors) writeOversizedObjects() {
 	}
 	cluster.Create(n.t, n.tenant.AppsV1().Deployments(namespace).Create, deploymentOf(growing, 1))
 
+	crowded := podLikeSidecar("crowded", "")
+	for i := range 3000 {
+		crowded.Spec.Containers = append(crowded.Spec.Containers, corev1.Container{Name: fmt.Sprint("c", i), Image: "csi-provisioner"})
+	}
+	cluster.Create(n.t, n.tenant.AppsV1().Deployments(namespace).Create, deploymentOf(crowded, 0))
+
 	// The request is nearly as long as a sidecar accepts, and much larger once it is decoded.
 	var lease string
 	for slot := range 4 {

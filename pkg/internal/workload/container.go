@@ -65,10 +65,18 @@ func Container(spec *corev1.PodSpec, name string) (*corev1.Container, error) {
 	return nil, fmt.Errorf("several containers look like csi-provisioner (%s)", names)
 }
 
+// maxContainers is far more than the pod of any driver has. Without it, one small object of a tenant
+// could have thousands of sidecars, each of which is inspected.
+const maxContainers = 64
+
 // Sidecars returns the containers that run a provisioner. A pod that serves several drivers has one
 // for each. The result is empty if there is none, or if the candidates cannot be told from a driver.
 func Sidecars(spec *corev1.PodSpec) []*corev1.Container {
-	candidates := likeliestProvisioners(Running(spec))
+	containers := Running(spec)
+	if len(containers) > maxContainers {
+		return nil
+	}
+	candidates := likeliestProvisioners(containers)
 	if len(candidates) <= 1 {
 		return candidates
 	}

@@ -100,11 +100,6 @@ func (inv *Inventory) guessOnlyDriver(known sets.Set[string]) {
 	}
 }
 
-// isOnlyDriver reports whether the cluster is known to have no other driver.
-func (inv *Inventory) isOnlyDriver(driver string) bool {
-	return inv.sawAllDrivers() && inv.knownDrivers().Equal(sets.New(driver))
-}
-
 // knownDrivers returns the drivers that have a StorageClass or are registered.
 func (inv *Inventory) knownDrivers() sets.Set[string] {
 	return inv.driversWithClass().Union(inv.Registered).Delete(NoDriver)
@@ -128,7 +123,7 @@ func proposeCandidates(sidecars []*Deployed, drivers sets.Set[string], fits func
 	doesNotFit := func(driver string) bool { return !fits(driver) }
 	for _, sidecar := range sidecars {
 		if sidecar.needsGuess() && len(sidecar.Candidates) == 0 {
-			sidecar.Candidates = slices.DeleteFunc(sets.List(free), doesNotFit)
+			sidecar.Candidates = slices.DeleteFunc(sets.List(free.Difference(sidecar.excludedDrivers)), doesNotFit)
 		}
 	}
 }
@@ -165,6 +160,13 @@ func (d *Deployed) needsGuess() bool {
 	// driver. The sidecar serves the driver of that Lease, so any guess would be wrong.
 	servesUnnamedDriver := d.Lease != nil
 	return d.Driver == "" && !servesUnnamedDriver
+}
+
+// isUnaccountedFor reports whether a real sidecar works without leader election, and no driver is
+// left for it. Its driver may be one for which Assign has taken a stranger's Lease for the leader.
+func (d *Deployed) isUnaccountedFor() bool {
+	hasNoDriver := d.needsGuess() && len(d.Candidates) == 0
+	return hasNoDriver && d.access == accessPermitted && !d.usesLeaderElection()
 }
 
 // acceptOnlyCandidate makes the sidecar's only candidate its driver, and marks that as a guess.

@@ -47,6 +47,9 @@ type Deployed struct {
 
 	// access says whether the sidecar may create PersistentVolumes.
 	access access
+	// excludedDrivers are never guessed for the sidecar. For a denied one, these are the drivers that
+	// have another.
+	excludedDrivers sets.Set[string]
 	// confirmedByLog is the name of the pod whose log shows that it runs this program, or "".
 	// ReadLog sets it.
 	confirmedByLog string

@@ -11,7 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // This file sets aside the workloads that only look like a sidecar, such as a test copy of a chart or
@@ -68,111 +70,154 @@ func (d *Deployed) isDenied() bool {
 	return d.access == accessDenied
 }
 
-// setImpostorsAside moves the denied sidecars to Impostors, together with the Leases in their
-// namespaces. It leaves those that may serve a driver without any other sidecar, because the missing
-// permission is then the fault that the user is looking for.
+// screening is what setImpostorsAside has found out, apart from the Impostors themselves.
+type screening struct {
+	// suspectNamespaces are the namespaces that only denied sidecars use.
+	suspectNamespaces sets.Set[string]
+	// unserved are the drivers that have no sidecar, or only denied ones.
+	unserved sets.Set[string]
+	// ignoredLeases were removed from the inventory.
+	ignoredLeases []*coordinationv1.Lease
+}
+
+// setImpostorsAside moves the denied sidecars to Impostors, and removes their Leases. It leaves those
+// that may serve a driver without any other sidecar, because the missing permission is then the fault
+// that the user is looking for.
 func (inv *Inventory) setImpostorsAside() {
 	denied := filter(inv.Sidecars, (*Deployed).isDenied)
-	if len(denied) == 0 {
+	believed := filter(inv.Sidecars, func(sidecar *Deployed) bool { return !sidecar.isDenied() })
+	drivers := inv.knownDrivers()
+	mayHaveUnseenDriver := len(drivers) == 0 || !inv.sawAllDrivers()
+	if len(denied) == 0 || mayHaveUnseenDriver {
 		return
 	}
-	drivers := inv.knownDrivers()
-	if len(drivers) == 0 || !inv.sawAllDrivers() {
-		return // Any of them may serve a driver that can't be seen.
+
+	inv.screening.suspectNamespaces = namespacesOnlyOf(denied, believed)
+	served := inv.servedDrivers(denied, believed)
+	inv.screening.unserved = drivers.Difference(served)
+
+	for _, sidecar := range denied {
+		sidecar.excludedDrivers = served
+		if !inv.mayServeUnserved(sidecar, drivers) {
+			inv.Impostors = append(inv.Impostors, sidecar)
+		}
 	}
-
-	unserved := drivers.Difference(inv.servedDrivers(drivers, denied))
-	inv.Impostors = filter(denied, func(sidecar *Deployed) bool { return !inv.mayServe(sidecar, unserved, drivers) })
-	inv.Sidecars = filter(inv.Sidecars, func(sidecar *Deployed) bool { return !slices.Contains(inv.Impostors, sidecar) })
-
-	inv.ignoredNamespaces = namespacesOnlyOf(inv.Impostors, inv.Sidecars)
-	inv.ignoredLeases = filter(inv.Leases, inv.Ignores)
+	inv.Sidecars = slices.DeleteFunc(inv.Sidecars, sets.New(inv.Impostors...).Has)
+	inv.screening.ignoredLeases = filter(inv.Leases, inv.Ignores)
 	inv.Leases = slices.DeleteFunc(inv.Leases, inv.Ignores)
 }
 
 // restoreImpostors undoes setImpostorsAside.
 func (inv *Inventory) restoreImpostors() {
 	inv.Sidecars = append(inv.Sidecars, inv.Impostors...)
-	inv.Leases = append(inv.Leases, inv.ignoredLeases...)
+	inv.Leases = append(inv.Leases, inv.screening.ignoredLeases...)
 	inv.Impostors = nil
-	inv.ignoredNamespaces = nil
-	inv.ignoredLeases = nil
+	inv.screening = screening{}
+	for _, sidecar := range inv.Sidecars {
+		sidecar.excludedDrivers = nil
+	}
 }
 
-// Ignores reports whether the Lease is in the namespace of an impostor.
+// Ignores reports whether the Lease is attributed to a denied sidecar, and not needed by its driver.
 func (inv *Inventory) Ignores(lease *coordinationv1.Lease) bool {
-	return inv.ignoredNamespaces.Has(lease.Namespace)
+	for driver := range inv.screening.unserved {
+		// The Lease may be the only trace of a sidecar that runs elsewhere.
+		if lease.Name == election.LeaseName(driver) || lease.Labels[wellknown.LabelOperationsOf] == driver {
+			return false
+		}
+	}
+	if inv.screening.suspectNamespaces.Has(lease.Namespace) {
+		return true
+	}
+
+	// Others use the namespace too, so only the name of the holder can tell.
+	isHeldByImpostor := slices.ContainsFunc(inv.Impostors, func(sidecar *Deployed) bool {
+		return sidecar.Pod.Namespace == lease.Namespace && sidecar.isLastHolderOf(lease)
+	})
+	return isHeldByImpostor && !isHeldByAny(lease, inv.Sidecars)
 }
 
-// namespacesOnlyOf returns the namespaces of the suspects in which no other sidecar runs or keeps its
-// Leases. Where a suspect claims to keep its own Leases doesn't count, because it could name the
-// namespace of a real sidecar.
-func namespacesOnlyOf(suspects, others []*Deployed) sets.Set[string] {
+// namespacesOnlyOf returns the namespaces of the denied sidecars in which no believed one runs or keeps
+// its Leases. Where a denied sidecar claims to keep its own Leases doesn't count, because it could name
+// the namespace of a real one.
+func namespacesOnlyOf(denied, believed []*Deployed) sets.Set[string] {
 	namespaces := sets.New[string]()
-	for _, sidecar := range suspects {
+	for _, sidecar := range denied {
 		namespaces.Insert(sidecar.Pod.Namespace)
 	}
-	for _, sidecar := range others {
+	for _, sidecar := range believed {
 		namespaces.Delete(sidecar.Pod.Namespace, sidecar.LeaseNamespace())
 	}
 	// A managed control plane keeps the Leases of its invisible sidecars there.
 	return namespaces.Delete(metav1.NamespaceSystem)
 }
 
-// servedDrivers returns those of the drivers that have a sidecar other than the denied ones.
-func (inv *Inventory) servedDrivers(drivers sets.Set[string], denied []*Deployed) sets.Set[string] {
-	believed := filter(inv.Sidecars, func(sidecar *Deployed) bool { return !sidecar.isDenied() })
-	suspectNamespaces := namespacesOnlyOf(denied, believed)
-	isSuspect := func(lease *coordinationv1.Lease) bool { return suspectNamespaces.Has(lease.Namespace) }
-
+// servedDrivers returns the drivers that have a sidecar other than the denied ones.
+func (inv *Inventory) servedDrivers(denied, believed []*Deployed) sets.Set[string] {
 	// The drivers are assigned as if the denied sidecars didn't exist, so that those displace nobody.
 	// A workload that is scaled to zero serves no driver, and its successor may be a denied one.
 	trial := *inv
-	trial.Sidecars = slices.DeleteFunc(believed, (*Deployed).isScaledToZero)
-	trial.Leases = slices.DeleteFunc(slices.Clone(inv.Leases), isSuspect)
-	trial.Assign()
+	trial.Sidecars = filter(believed, func(sidecar *Deployed) bool { return !sidecar.isScaledToZero() })
+	trial.Leases = filter(inv.Leases, func(lease *coordinationv1.Lease) bool {
+		return !inv.screening.suspectNamespaces.Has(lease.Namespace)
+	})
 
 	served := sets.New[string]()
-	for driver := range drivers {
-		// A leader without a visible pod may run in a managed control plane, or outside the cluster.
-		hasOtherLeader := slices.ContainsFunc(leasesHeldAt(trial.leaderLeases(driver), inv.readAt),
-			func(lease *coordinationv1.Lease) bool { return !mayBeHeldByAny(lease, denied) })
-		if hasOtherLeader || trial.hasSidecarFor(driver) {
+	for driver := range trial.Assign() {
+		if trial.isServedDespite(driver, denied) {
 			served.Insert(driver)
 		}
 	}
 	return served
 }
 
-// mayBeHeldByAny reports whether a pod of one of the sidecars may hold the leader Lease.
-func mayBeHeldByAny(lease *coordinationv1.Lease, sidecars []*Deployed) bool {
-	namesNoPod := workload.PodOf(holderOf(lease)) == ""
-	return slices.ContainsFunc(sidecars, func(sidecar *Deployed) bool {
-		if namesNoPod {
-			return sidecar.LeaseNamespace() == lease.Namespace
+// isServedDespite reports whether the driver has a sidecar or a leader, apart from the denied sidecars,
+// which are not in the inventory.
+func (inv *Inventory) isServedDespite(driver string, denied []*Deployed) bool {
+	for _, lease := range leasesHeldAt(inv.leaderLeases(driver), inv.readAt) {
+		if isHeldByAny(lease, inv.Sidecars) || !mayBeHeldByAny(lease, denied) {
+			// A leader without a visible pod may run in a managed control plane, or outside the cluster.
+			return true
 		}
-		return sidecar.isLastHolderOf(lease)
-	})
-}
 
-// hasSidecarFor reports whether a sidecar is assigned to the driver, or whether the driver is among
-// candidates that have a sidecar each, although it is unknown which.
-func (inv *Inventory) hasSidecarFor(driver string) bool {
+		waitsForLease := func(sidecar *Deployed) bool {
+			return sidecar.usesLeaderElection() && sidecar.LeaseNamespace() == lease.Namespace
+		}
+		if isHeldByAny(lease, denied) && slices.ContainsFunc(inv.SidecarsOf(driver), waitsForLease) {
+			return false // A denied leader keeps the real sidecar from working.
+		}
+	}
+
+	// Several sidecars may have the same candidates. If they are enough, each driver has one of them.
 	possible := filter(inv.Sidecars, func(sidecar *Deployed) bool { return slices.Contains(sidecar.Candidates, driver) })
 	hasEnoughPossible := len(possible) > 0 && len(possible) >= len(possible[0].Candidates)
 	return hasEnoughPossible || len(inv.SidecarsOf(driver)) > 0
 }
 
-// mayServe reports whether the sidecar may belong to one of the unserved drivers, which are among all
-// drivers. It leaves the evidence in the sidecar's fields, which the next Assign replaces.
-func (inv *Inventory) mayServe(sidecar *Deployed, unserved, all sets.Set[string]) bool {
-	inv.assignByEvidence(sidecar, all)
+// isHeldByAny reports whether the Lease's last holder is named like a pod of one of the sidecars.
+func isHeldByAny(lease *coordinationv1.Lease, sidecars []*Deployed) bool {
+	return slices.ContainsFunc(sidecars, func(sidecar *Deployed) bool { return sidecar.isLastHolderOf(lease) })
+}
+
+// mayBeHeldByAny is like isHeldByAny, but attributes a holder that names no pod to any sidecar in the
+// Lease's namespace.
+func mayBeHeldByAny(lease *coordinationv1.Lease, sidecars []*Deployed) bool {
+	if workload.PodOf(holderOf(lease)) != "" {
+		return isHeldByAny(lease, sidecars)
+	}
+	return slices.ContainsFunc(sidecars, func(sidecar *Deployed) bool { return sidecar.Pod.Namespace == lease.Namespace })
+}
+
+// mayServeUnserved reports whether the sidecar may belong to a driver that has no other one. It leaves
+// the evidence in the sidecar's fields, which the next Assign replaces.
+func (inv *Inventory) mayServeUnserved(sidecar *Deployed, drivers sets.Set[string]) bool {
+	inv.assignByEvidence(sidecar, drivers)
 	if !sidecar.needsGuess() {
-		return unserved.Has(sidecar.Driver)
+		return inv.screening.unserved.Has(sidecar.Driver)
 	}
 
 	// A driver without a StorageClass needs no sidecar.
-	needingSidecar := unserved.Intersection(inv.driversWithClass())
+	needingSidecar := inv.screening.unserved.Intersection(inv.driversWithClass())
 	return slices.ContainsFunc(needingSidecar.UnsortedList(), inv.mayBeInstalled)
 }
 

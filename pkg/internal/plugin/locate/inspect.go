@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/client-go/util/workqueue"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
@@ -25,6 +27,39 @@ type Rights struct {
 	Denied []string
 	// DeniedLeases are the missing permissions on Leases.
 	DeniedLeases []string
+}
+
+// maxParallelOptions is how many sidecars have their options read at a time. Each may hold several
+// ConfigMaps in memory.
+const maxParallelOptions = 8
+
+// inspectAll reads the options and permissions of the inventory's sidecars, and sets the impostors aside.
+func (s Survey) inspectAll(ctx context.Context, inv *Inventory) {
+	s.reviewAccess(ctx, inv.Sidecars...)
+
+	// A tenant could hold up a rescue with large ConfigMaps, so those of denied sidecars aren't read yet.
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), maxParallelOptions, len(inv.Sidecars), func(i int) {
+		sidecar := inv.Sidecars[i]
+		if sidecar.isDenied() {
+			found, err := workload.AsStarted(sidecar.Pod, sidecar.Container.Name)
+			s.setOptions(sidecar, found, err)
+		} else {
+			s.readOptions(ctx, sidecar)
+		}
+	})
+	inv.setImpostorsAside()
+	if s.SkipRights {
+		return
+	}
+
+	denied := filter(inv.Sidecars, (*Deployed).isDenied)
+	workqueue.ParallelizeUntil(ctx, maxParallelOptions, len(denied), func(i int) { s.readOptions(ctx, denied[i]) })
+
+	var inspecting sync.WaitGroup
+	for _, sidecar := range inv.Sidecars {
+		inspecting.Go(func() { s.readRightsAndLog(ctx, sidecar) })
+	}
+	inspecting.Wait()
 }
 
 // ErrDoubtfulLeader means that only an Inventory can tell whether the holder of a Lease is real.
@@ -57,7 +92,13 @@ func (s Survey) InspectLeader(ctx context.Context, pod *corev1.Pod, leadership L
 // readOptions fills in the sidecar's options.
 func (s Survey) readOptions(ctx context.Context, deployed *Deployed) {
 	sidecar, err := workload.Find(ctx, s.Client, deployed.Pod, deployed.Container.Name)
+	s.setOptions(deployed, sidecar, err)
+}
+
+// setOptions parses the options of a sidecar that was found, or stores the error of finding it.
+func (s Survey) setOptions(deployed *Deployed, sidecar *workload.Sidecar, err error) {
 	if err != nil {
+		deployed.Options = nil
 		deployed.OptionsErr = err
 		return
 	}
@@ -73,7 +114,7 @@ func (s Survey) readOptions(ctx context.Context, deployed *Deployed) {
 // its log if necessary.
 func (s Survey) readRightsAndLog(ctx context.Context, deployed *Deployed) {
 	// A sidecar with a kubeconfig of its own might not act as its service account.
-	if deployed.Options == nil || deployed.Options.OwnKubeconfig || s.SkipRights {
+	if deployed.Options == nil || deployed.Options.OwnKubeconfig {
 		return
 	}
 	deployed.Rights = s.reviewPermissions(ctx, deployed)

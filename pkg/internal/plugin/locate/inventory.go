@@ -32,7 +32,7 @@ type Inventory struct {
 	// Impostors only look like sidecars, and are not among the Sidecars.
 	Impostors []*Deployed
 
-	// Leases are all Leases except for the heartbeats of nodes, and those beside the Impostors.
+	// Leases are all Leases except for the heartbeats of nodes, and those for which Ignores is true.
 	Leases    []*coordinationv1.Lease
 	LeasesErr error
 
@@ -47,9 +47,8 @@ type Inventory struct {
 	readAt time.Time
 	// nonCSIProvisioners have PersistentVolumes that are not CSI volumes. NoteVolume adds them.
 	nonCSIProvisioners sets.Set[string]
-	// ignoredNamespaces are the namespaces that have only Impostors, and ignoredLeases are their Leases.
-	ignoredNamespaces sets.Set[string]
-	ignoredLeases     []*coordinationv1.Lease
+	// screening is zero unless a sidecar is denied the creation of PersistentVolumes.
+	screening screening
 }
 
 // Err joins the errors of all lists. It returns nil if the inventory is complete.
@@ -95,20 +94,11 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 	slices.SortStableFunc(inv.Sidecars, func(a, b *Deployed) int {
 		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
 	})
-
-	var inspecting sync.WaitGroup
 	for _, sidecar := range inv.Sidecars {
 		sidecar.PodsErr = inv.PodsErr
-		inspecting.Go(func() { s.readOptions(ctx, sidecar) })
 	}
-	s.reviewAccess(ctx, inv.Sidecars...)
-	inspecting.Wait()
 
-	inv.setImpostorsAside()
-	for _, sidecar := range inv.Sidecars {
-		inspecting.Go(func() { s.readRightsAndLog(ctx, sidecar) })
-	}
-	inspecting.Wait()
+	s.inspectAll(ctx, inv)
 	return inv
 }
 

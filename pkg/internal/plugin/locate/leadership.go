@@ -51,8 +51,9 @@ type Leadership struct {
 	isStranger bool
 	// isContested means that leader Leases are held in several namespaces.
 	isContested bool
-	// hasOurLeader means that this program holds any leader Lease, even if another one counts.
-	hasOurLeader bool
+	// hasOurProcess means that this program holds any leader Lease, even if another one counts, or runs
+	// in a sidecar that is unaccounted for.
+	hasOurProcess bool
 }
 
 // UnknownDriver is the Leadership for a sidecar whose driver is unknown.
@@ -117,9 +118,10 @@ func (inv *Inventory) leadershipAmong(
 	l := LeadershipOf(driver, inv.primaryLease(driver, current), readErr, records, now)
 	l.isStranger = l.holderLease != nil && inv.IsStranger(driver, l.holderLease)
 	l.isContested = len(held) > 1
-	l.hasOurLeader = slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
+	hasOurLeader := slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
 		return election.IsOwnProgram(holderOf(lease))
 	})
+	l.hasOurProcess = hasOurLeader || podsProveOurs(filter(inv.Sidecars, (*Deployed).isUnaccountedFor))
 	return l
 }
 

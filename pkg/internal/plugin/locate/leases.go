@@ -53,8 +53,7 @@ func (inv *Inventory) primaryLease(driver string, current []*coordinationv1.Leas
 func (inv *Inventory) IsStranger(driver string, lease *coordinationv1.Lease) bool {
 	hasRealSidecar := false
 	for _, sidecar := range inv.Sidecars {
-		// In a cluster with one driver, a stranger's Lease is all that keeps Assign from guessing.
-		mayServeDriver := sidecar.Driver == driver || (sidecar.needsGuess() && inv.isOnlyDriver(driver))
+		mayServeDriver := sidecar.Driver == driver || sidecar.isUnaccountedFor()
 		if !mayServeDriver || sidecar.isDenied() {
 			continue
 		}

@@ -38,7 +38,7 @@ func (l Leadership) RunsOurs(sidecars ...*Deployed) bool {
 // MayRunOurs reports whether a running process claims to be this program, even if a rival keeps
 // RunsOurs from confirming that.
 func (l Leadership) MayRunOurs(sidecars ...*Deployed) bool {
-	return l.hasOurLeader || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
+	return l.hasOurProcess || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
 }
 
 // leaseProvesOurs reports whether this program holds the Lease, and nothing speaks against its holder.

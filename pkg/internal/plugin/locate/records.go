@@ -23,8 +23,8 @@ import (
 // This file interprets records. A record is a Lease in which the sidecar stores an operation, that
 // is, its CreateVolume request for one claim, until the volume has a PersistentVolume.
 
-// recordReader reads the records of all namespaces, where any tenant can write some. A request can be
-// as long as the annotations of an object, so that compression gains a tenant nothing.
+// recordReader reads the records of all namespaces, where any tenant can write some. Its limit is the
+// size of an object's annotations, which is the most that a request could have without compression.
 var recordReader = operations.Reader{MaxRequestBytes: 256 << 10}
 
 // Described returns the operation that a record describes, and never nil. If the sidecar cannot

@@ -59,7 +59,7 @@ func (s *snapshot) impostorWarnings(v view) []string {
 		return nil
 	}
 	return []string{"workloads that look like a sidecar, but may not create PersistentVolumes, " +
-		"are ignored together with their Leases: " + waits.Enumerate(sets.List(names), ", ")}
+		"are ignored: " + waits.Enumerate(sets.List(names), ", ")}
 }
 
 // unassignedSidecars returns the sidecars whose driver is unknown.
