@@ -15,7 +15,6 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
-	"k8s.io/klog/v2"
 )
 
 // oddTexts try to pose as advice, or to break out of a command. Each has the word "marker", and
@@ -54,8 +53,6 @@ func oddTextCommands() []string {
 
 // The test isn't parallel, because a command configures the log of the process.
 func TestOddTextIsNeverAdvice(t *testing.T) {
-	defer klog.CaptureState().Restore()
-
 	// Each string gets odd text in one round. The other strings stay intact in that round, so that the
 	// commands still find the troubles in whose messages they quote it.
 	const rounds = 5

@@ -131,6 +131,19 @@ func TestARequestThatCannotBeSeenIsNoRefusal(t *testing.T) {
 	}
 }
 
+func TestAnOmittedRequestIsNotPlanned(t *testing.T) {
+	t.Parallel()
+	x, _ := newExplainer(pendingClaim())
+	op := &operations.Operation{VolumeName: "pvc-u"}
+	op.Claim.UID = "u"
+	record := operations.Record{Lease: &coordinationv1.Lease{}, Operation: op, RequestOmitted: true}
+	x.Surroundings = &Surroundings{Running: CheckPassed, Records: []operations.Record{record}}
+
+	if e := mustExplain(t, x); e.Answer != AnswerResume || e.Plan != nil {
+		t.Errorf("got the answer %s and the plan %v, want resume without a plan", e.Answer, e.Plan)
+	}
+}
+
 func TestAnExplainerSeesLaterPods(t *testing.T) {
 	t.Parallel()
 	x, client := newExplainer(pendingClaim().Class("late"))

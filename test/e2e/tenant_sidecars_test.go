@@ -397,7 +397,7 @@ func impostors() map[string]stagedCase {
 	}
 }
 
-// The cases run one after the other, because the commands look at the whole cluster.
+//nolint:tparallel // The cases run one after the other, because the commands look at the whole cluster.
 func TestWhoIsTheSidecar(t *testing.T) {
 	t.Parallel()
 	shared := newStage(t)

@@ -114,7 +114,7 @@ type neighbors struct {
 	marker string
 }
 
-// The cases run one after the other, because the commands look at the whole cluster.
+//nolint:tparallel // The cases run one after the other, because the commands look at the whole cluster.
 func TestTenantCannotMisleadThePlugin(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it needs a control plane of its own")

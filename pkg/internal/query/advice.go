@@ -24,8 +24,9 @@ func RememberCommands() {
 // isAdvice reports whether a command may be presented as our own.
 func isAdvice(command string) bool {
 	// Many of the sidecar's events end with this command, which only reads.
-	pvName, explainsVolume := strings.CutPrefix(command, hint.PluginName+" explain pv/")
-	return hint.IsSpelled(command) || (explainsVolume && hint.IsName(pvName))
+	pvName, hasPrefix := strings.CutPrefix(command, hint.PluginName+" explain pv/")
+	explainsVolume := hasPrefix && hint.IsName(pvName)
+	return explainsVolume || hint.IsSpelled(command)
 }
 
 // passage is a part of a text: prose, and the command of ours that follows it.

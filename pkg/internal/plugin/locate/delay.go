@@ -22,8 +22,7 @@ import (
 
 // DeleteDelay returns the --delete-delay that is in force for the driver of these sidecars, or nil
 // if it is unknown. All pods that can delete a volume must agree on it. The options of the calling
-// command, which may be nil, count only if the arguments of those pods cannot be read or
-// believed.
+// command, which may be nil, count only if the arguments of those pods cannot be read or believed.
 func (l Leadership) DeleteDelay(caller *options.Options, sidecars ...*Deployed) *time.Duration {
 	if l.isContested {
 		return nil // Any of the leaders may delete a volume.

@@ -118,9 +118,13 @@ func (d *Deployed) isScaledToZero() bool {
 
 // mayUseLease reports whether the sidecar may be the one that holds a Lease in that namespace.
 func (d *Deployed) mayUseLease(namespace, holder string) bool {
+	if d.LeaseNamespace() == namespace {
+		return true
+	}
+
 	// An argument that can't be read may name another namespace for the Leases.
-	holdsByName := slices.ContainsFunc(d.Pods, func(pod *corev1.Pod) bool { return workload.Holds(pod, holder) })
-	return d.LeaseNamespace() == namespace || (d.OptionsErr != nil && holdsByName)
+	isHolder := func(pod *corev1.Pod) bool { return workload.Holds(pod, holder) }
+	return d.OptionsErr != nil && slices.ContainsFunc(d.Pods, isHolder)
 }
 
 // HasStoppingPod reports whether a pod is terminating. Without leader election, such a pod keeps

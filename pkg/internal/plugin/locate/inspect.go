@@ -38,6 +38,7 @@ func (s Survey) inspectAll(ctx context.Context, inv *Inventory) {
 	s.reviewAccess(ctx, inv.Sidecars...)
 
 	// A tenant could hold up a rescue with large ConfigMaps, so those of denied sidecars aren't read yet.
+	// Each sidecar is visited even after ctx has ended, so that it gets an error instead of no options.
 	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), maxParallelOptions, len(inv.Sidecars), func(i int) {
 		sidecar := inv.Sidecars[i]
 		if sidecar.isDenied() {

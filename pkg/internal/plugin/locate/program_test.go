@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 )
@@ -54,5 +56,29 @@ func TestTheLogOfEachWrappedReplicaIsRead(t *testing.T) {
 	d.Pods[1].Name = "leader"
 	if err := d.ReadLog(t.Context(), kubernetes.NewForConfigOrDie(&rest.Config{Host: server.URL})); err != nil || d.ProvisioningPod() != "leader" {
 		t.Errorf("it provisions in pod %q, %v; want the second one", d.ProvisioningPod(), err)
+	}
+}
+
+// The stranger's Lease keeps Assign from guessing the driver, so the sidecar isn't among the driver's.
+func TestRivalDoesNotHideOurSidecarWithoutElection(t *testing.T) {
+	t.Parallel()
+	d := running("a")
+	d.access = accessPermitted
+	d.Options.Election.Enabled = false
+	d.confirmedByLog = d.Pods[0].Name
+	inv := &Inventory{
+		Sidecars:   []*Deployed{d},
+		Registered: sets.New("d"),
+		Leases:     []*coordinationv1.Lease{lease("tenant", "stranger", 0)},
+		readAt:     now,
+	}
+	inv.Assign()
+
+	leadership := inv.Leadership("d", nil, now)
+	if leadership.RunsOurs(inv.SidecarsOf("d")...) {
+		t.Error("this program is confirmed beside a rival")
+	}
+	if !leadership.MayRunOurs(inv.SidecarsOf("d")...) {
+		t.Error("this program is ruled out, so undelete would refuse a rescue")
 	}
 }
