@@ -472,6 +472,7 @@ func BenchmarkStatusBesideImpostors(b *testing.B) {
 	}
 	relay, err := s.c.NewRelay()
 	s.check(err)
+	s.check(relay.Open())
 	defer relay.Close()
 	relay.SetDelay(30 * time.Millisecond)
 
@@ -481,7 +482,7 @@ func BenchmarkStatusBesideImpostors(b *testing.B) {
 	for b.Loop() {
 		for _, binary := range turns {
 			start := time.Now()
-			output, err := exec.CommandContext(b.Context(), binary, "status", "--kubeconfig="+s.kubeconfig, "--master="+relay.URL()).Output()
+			output, err := exec.CommandContext(b.Context(), binary, "status", "--kubeconfig="+s.kubeconfig, "--master="+relay.URL()).CombinedOutput()
 			if !strings.Contains(string(output), "guest/copy-0") {
 				b.Fatalf("%v: %s", err, output)
 			}

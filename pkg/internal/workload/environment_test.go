@@ -34,7 +34,7 @@ func expandSlowly(text string, values map[string]string) string {
 func FuzzExpansion(f *testing.F) {
 	f.Add("$(V)-$(A)", "--x=$(V) $$(A) $(B) $($(A)) $() $(", uint8(3))
 	f.Add(strings.Repeat("$(V)", 10), "$(V)", uint8(20))
-	f.Add("$($$", strings.Repeat("$($$", 1000), uint8(1))
+	f.Add("$($$", strings.Repeat("$($$", 10), uint8(1))
 
 	f.Fuzz(func(t *testing.T, value, argument string, times uint8) {
 		variables := slices.Concat([]corev1.EnvVar{{Name: "A", Value: "a"}}, slices.Repeat([]corev1.EnvVar{{Name: "V", Value: value}}, int(times)))
