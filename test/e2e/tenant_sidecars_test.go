@@ -382,6 +382,11 @@ func impostors() map[string]stagedCase {
 			s.hold(metav1.NamespaceSystem, namelessOriginal)
 			s.run("guest", originalPod(stagedDriver, "--leader-election", "--leader-election-namespace=kube-system"))
 		}, verdicts{"0 active warns", "unknown?", "72h?", 1}},
+		"a pod that stays listed for another driver, and claims that Lease": {func(s *stage) {
+			s.addSecondDriver()
+			s.hold(metav1.NamespaceSystem, namelessOriginal)
+			s.run("guest", originalPod("", "--leader-election", "--leader-election-namespace=kube-system"))
+		}, verdicts{"1 active", "unknown?", "72h?", 1}},
 		"a copy of another chart beside the Lease of a sidecar outside the cluster": {func(s *stage) {
 			s.addSecondDriver()
 			s.run("moved", podLikeSidecar("second", secondDriver))

@@ -47,7 +47,7 @@ func TestOverlongTextIsCut(t *testing.T) {
 	var page Page
 	page.Textf("The cause is %s, so wait.", long)
 	page.Table("", []string{"NAME", "CAUSE"}, [][]string{{long, long}, {"other", "none"}})
-	if got := page.String(); len(got) > 3*maxProseBytes || !strings.Contains(got, "so wait.") {
+	if got := page.String(); len(got) > 25_000 || !strings.Contains(got, "so wait.") {
 		t.Errorf("the page has %d bytes, and must keep the end of its sentence", len(got))
 	}
 
