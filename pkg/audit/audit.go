@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 // Config describes an audit. All fields are required unless their comments say otherwise.
@@ -243,7 +244,7 @@ func (a *auditor) rereadAndCompare(ctx context.Context, unmatched map[string]Use
 		}
 	}
 
-	slices.SortFunc(a.report.Missing, func(x, y PersistentVolume) int { return cmp.Compare(x.Name, y.Name) })
+	query.Sort(a.report.Missing, func(x, y PersistentVolume) int { return cmp.Compare(x.Name, y.Name) })
 	return nil
 }
 

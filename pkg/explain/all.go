@@ -159,7 +159,7 @@ func (inv *invocation) filterAndSort(objects []waitingObject) []waitingObject {
 		objects = slices.DeleteFunc(objects, func(o waitingObject) bool { return o.driver != inv.Driver })
 	}
 
-	slices.SortFunc(objects, func(a, b waitingObject) int {
+	query.Sort(objects, func(a, b waitingObject) int {
 		return cmp.Or(a.created.Compare(b.created), cmp.Compare(a.sortKey(), b.sortKey()))
 	})
 	return objects

@@ -14,6 +14,7 @@
 //
 //   - page.go lays out lines and paragraphs, and table.go lays out tables.
 //   - text.go escapes control characters and splits text into words.
+//   - sort.go orders the rows of an Answer.
 //   - shorten.go cuts a long message down to one line.
 //   - advice.go tells the commands that an Answer suggests from those that it only quotes.
 //   - commandline.go adds the user's connection flags to the suggested commands.

@@ -9,6 +9,7 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 // entry is a row of the command deleted: a volume whose claim is deleted. Its JSON names are API,
@@ -44,7 +45,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 	for i, v := range volumes {
 		entries[i] = s.newEntry(v)
 	}
-	slices.SortFunc(entries, compareUrgency)
+	query.Sort(entries, compareUrgency)
 	return entries
 }
 

@@ -2,7 +2,6 @@ package deleted
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -71,7 +70,7 @@ func (s *snapshot) unclaimedVolumes() []unclaimedVolume {
 			Created: waits.CreatedAt(pv),
 		})
 	}
-	slices.SortFunc(found, func(a, b unclaimedVolume) int { return cmp.Compare(a.Volume, b.Volume) })
+	query.Sort(found, func(a, b unclaimedVolume) int { return cmp.Compare(a.Volume, b.Volume) })
 	return found
 }
 

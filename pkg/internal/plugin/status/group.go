@@ -9,6 +9,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 // waitingObject is a PVC, PersistentVolume, operation or pod that waits, with the cause.
@@ -38,7 +39,7 @@ type causeKey struct {
 // It sorts objects in place.
 func groupByCause(objects []waitingObject, incomplete bool, now time.Time) waitSummary {
 	// The oldest object of each group comes first, and so represents the group.
-	slices.SortFunc(objects, func(a, b waitingObject) int {
+	query.Sort(objects, func(a, b waitingObject) int {
 		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.name, b.name))
 	})
 

@@ -6,7 +6,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +66,7 @@ func (s *snapshot) reportedVolumes(v view) []volumeReport {
 			EventNamespaces: sets.List(sets.New(namespaces[parsed]...)),
 		})
 	}
-	slices.SortFunc(reports, func(a, b volumeReport) int {
+	query.Sort(reports, func(a, b volumeReport) int {
 		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(a.Volume, b.Volume), cmp.Compare(a.Message, b.Message))
 	})
 	return reports
