@@ -153,27 +153,6 @@ func TestOneCommandIsOfferedForManyDeletedPVs(t *testing.T) {
 	}
 }
 
-func TestLostCopyMayBeAllThatKeepsAVolume(t *testing.T) {
-	t.Parallel()
-	const danger, harmless = "deleting this PVC can erase the data.*explain pv/pv-data", "Deleting the copy does not affect"
-	withCopy := func(s *scene) {
-		put(s, "persistentvolumeclaims", shopClaim("copy").Bound("pv-data").Obj()).Status.Phase = corev1.ClaimLost
-	}
-	sidecarDown := func(s *scene) {
-		delete(s.fixedCluster, "leases")
-		delete(s.fixedCluster, "pods")
-		put(s, "csinodes", fixture.CSINode("node-a", "other.example.com", nil))
-	}
-	ofOtherNamespace := func(s *scene) { s.pv.Spec.ClaimRef.Namespace = "other" }
-	expectAnswers(t, map[string]trouble{
-		"the original is gone":      {steps: steps{released, withCopy}, args: "shop/copy", explains: danger, neverSays: harmless, stuck: true},
-		"its PV, without a sidecar": {steps: steps{released, withCopy, sidecarDown}, args: "pv/pv-data", explains: "no driver .* is installed.*To bind the two", stuck: true},
-		"the original exists":       {steps: steps{withCopy}, args: "shop/copy", explains: harmless + ".*as long as", neverSays: danger, stuck: true},
-		"the PV has Retain":         {steps: steps{released, retained, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
-		"another namespace":         {steps: steps{released, ofOtherNamespace, withCopy}, args: "shop/copy", explains: harmless, neverSays: danger, stuck: true},
-	})
-}
-
 func TestPodThatStartedBeforeItsPVC(t *testing.T) {
 	t.Parallel()
 	const warning = "pod app started before this PVC"

@@ -47,22 +47,31 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	return expl, nil
 }
 
-// readClaim returns the complete claim from the API server. The cache won't do, because it keeps
-// only some fields of claims without a provisioner.
+// readClaim is like findClaim, but a missing claim is an error.
 func (x *Explainer) readClaim(ctx context.Context, namespace, name string) (*corev1.PersistentVolumeClaim, error) {
 	key := types.NamespacedName{Namespace: namespace, Name: name}
+	claim, err := x.findClaim(ctx, key)
+	if err != nil {
+		return nil, fmt.Errorf("read PVC %s: %w", key, err)
+	}
+	if claim == nil {
+		return nil, x.missingClaimError(ctx, key)
+	}
+	return claim, nil
+}
+
+// findClaim returns the complete claim from the API server, or nil if there is none. The cache won't
+// do, because it keeps only some fields of claims without a provisioner.
+func (x *Explainer) findClaim(ctx context.Context, key types.NamespacedName) (*corev1.PersistentVolumeClaim, error) {
 	if claim := x.allClaims[key]; claim != nil {
 		return claim, nil
 	}
 
-	claim, err := x.Reader.Client.CoreV1().PersistentVolumeClaims(namespace).Get(ctx, name, metav1.GetOptions{})
+	claim, err := x.Reader.Client.CoreV1().PersistentVolumeClaims(key.Namespace).Get(ctx, key.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return nil, x.missingClaimError(ctx, key)
+		return nil, nil
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read PVC %s/%s: %w", namespace, name, err)
-	}
-	return claim, nil
+	return claim, err
 }
 
 // explainClaim runs the checks of the controllers. A claim either continues a CreateVolume

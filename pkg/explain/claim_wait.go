@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -65,7 +66,15 @@ func (x *Explainer) claimFacts(ctx context.Context, expl *ClaimExplanation) wait
 	}
 
 	if claim.Spec.VolumeName != "" {
+		// The command's own list has the annotations that the sidecar's cache drops.
+		listed := x.relatedObjects(ctx, claim.Namespace).PVs[claim.Spec.VolumeName]
 		facts.PV = x.Reader.Cache.PV(claim.Spec.VolumeName)
+		if waits.IsCopy(claim, listed) {
+			facts.PV = listed
+		}
+	}
+	if waits.IsCopy(claim, facts.PV) {
+		facts.Original, facts.OriginalErr = x.findClaim(ctx, guard.ClaimOf(facts.PV))
 	}
 	if waits.ClaimWaits(claim) {
 		facts.Records, facts.RecordsErr = x.operationRecords(ctx)

@@ -215,7 +215,7 @@ func (r *reportJSON) setExplanation(expl Explanation) {
 	r.shortNotes = expl.shortNotes
 	r.now = expl.clock.Now()
 	r.hidesLastFailure = expl.isFailureMisleading || expl.isBoundWithProblem
-	r.needsWholeCause = expl.hasNearMiss || waits.NeedsWholeCause(expl.wait.Reason)
+	r.needsWholeCause = expl.hasNearMiss || expl.wait.NeedsWholeCause()
 	r.displayStatus = expl.Status
 	if expl.needsNoAttentionYet {
 		// Scripts rely on the status "blocked" for such a wait, but people would look for a fault.

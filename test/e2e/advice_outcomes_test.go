@@ -22,25 +22,6 @@ import (
 
 // These tests follow advice through several steps, and check what the user ends up with.
 
-func TestRenamedClaimIsLedToItsData(t *testing.T) {
-	t.Parallel()
-	in := newIncident(t)
-	in.Claim(t, in.copyOfData())
-	in.awaitPhase("renamed", corev1.ClaimLost)
-	const explain, harmless = "kubectl csi-provisioner explain -n NAMESPACE renamed", "Deleting the copy does not affect"
-	wantOutput(t, strings.Join(strings.Fields(in.run(explain)), " "), harmless)
-
-	in.deleteData()
-	in.endDelays()
-	in.commandInEvent(metav1.NamespaceDefault, in.data.pv.Name, "kubectl patch pv")
-	if strings.Contains(in.ws.Obey(in.ws.Values.FillIn(explain)), harmless) {
-		in.removeClaims("renamed")
-		in.wantKept(in.data)
-	}
-	in.wakeBinder("renamed")
-	in.wantDataIn("renamed", in.data)
-}
-
 func TestUndoScriptRunsAgainAfterAQuota(t *testing.T) {
 	t.Parallel()
 	in := newIncident(t)

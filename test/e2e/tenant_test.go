@@ -43,14 +43,7 @@ func newTenant(tb testing.TB, c *cluster.Cluster, namespace string) tenant {
 	tb.Helper()
 	admin := c.Client()
 	cluster.Create(tb, admin.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
-	// The role edit consists of these two, once a controller has aggregated them.
-	for _, role := range []string{"system:aggregate-to-edit", "system:aggregate-to-view"} {
-		cluster.Create(tb, admin.RbacV1().RoleBindings(namespace).Create, &rbacv1.RoleBinding{
-			ObjectMeta: metav1.ObjectMeta{Name: role},
-			Subjects:   []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}},
-			RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: role},
-		})
-	}
+	grantEdit(tb, admin, namespace)
 
 	config := c.Config()
 	config.Impersonate.UserName = "tenant"
@@ -61,6 +54,19 @@ func newTenant(tb testing.TB, c *cluster.Cluster, namespace string) tenant {
 		return err == nil, nil
 	})
 	return user
+}
+
+// grantEdit gives the user "tenant" the role edit in the namespace.
+func grantEdit(tb testing.TB, admin kubernetes.Interface, namespace string) {
+	tb.Helper()
+	// The role consists of these two, once a controller has aggregated them.
+	for _, role := range []string{"system:aggregate-to-edit", "system:aggregate-to-view"} {
+		cluster.Create(tb, admin.RbacV1().RoleBindings(namespace).Create, &rbacv1.RoleBinding{
+			ObjectMeta: metav1.ObjectMeta{Name: role},
+			Subjects:   []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}},
+			RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: role},
+		})
+	}
 }
 
 // podLikeSidecar returns a pod that looks like a sidecar of the driver, or of any driver for "".

@@ -21,7 +21,7 @@ const maxNamed = 4
 // because a long event is cut at its end.
 func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
-		return noOtherVolume
+		return noOtherVolume + ". Unless the volume has Retain, deleting the PVC can erase the data"
 	}
 	return givenUpIsErased + ". " + optOutAdvice(claim)
 }
@@ -102,7 +102,8 @@ func errNotHandedOver(pv *corev1.PersistentVolume) error {
 
 func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
 	fresh := optOutAdvice(claim)
-	if v.expires() {
+	// For a PVC that names its volume, heldByClaim has the warning.
+	if v.expires() && !namesVolume(claim) {
 		fresh = FreshVolumeAdvice(claim)
 	}
 	return fmt.Errorf("the earlier volume does not fit: %s. That is PersistentVolume %s. %s. To get its data, recreate the PVC so that it fits. %s",
@@ -132,11 +133,17 @@ func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
 }
 
 func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
+	deadEnd := noOtherVolume
+	if p.expires() {
+		// The obvious way out is to recreate the PVC, which is all that keeps the volume.
+		deadEnd += ". Deleting the PVC can erase the data"
+	}
+
 	if DeletionBegun(p.PV) || p.PV.DeletionTimestamp != nil { // The data may be gone, so nobody is told to bind it.
 		p.Reason = BeingDeleted
-		return fmt.Errorf("%s. %s", p, noOtherVolume)
+		return fmt.Errorf("%s. %s", p, deadEnd)
 	}
-	return fmt.Errorf("%s. %s. %s", p, noOtherVolume, bindAdvice(claim, p.Volume))
+	return fmt.Errorf("%s. %s. %s", p, deadEnd, bindAdvice(claim, p.Volume))
 }
 
 func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {

@@ -26,17 +26,21 @@ func messagesWithCommands(nameLength, pvNameLength int) map[string]string {
 	pv.Spec.ClaimRef = &corev1.ObjectReference{Namespace: long, Name: long, UID: "11111111-1111-1111-1111-111111111111"}
 	pv.Spec.Capacity = nil
 
+	named := f.Claim.DeepCopy()
+	named.Spec.VolumeName = pv.Name
 	newer := f
 	newer.NamespaceCreated = released
 	v := VolumeOf(f.Settings, pv, f.Class, released)
 	return map[string]string{
-		"a misfit":          decideAbout(f, pv).Cause.Error(),
-		"several volumes":   decideAbout(f, pv, pv, pv, pv, pv).Cause.Error(),
-		"a newer namespace": decideAbout(newer, pv).Cause.Error(),
-		withThreeCommands:   errNeedsAdministrator(f.Claim, v, []Volume{{PV: pv.DeepCopy()}}).Error(),
-		"a restored PVC":    errRestored(f.Claim, v).Error(),
-		"a named volume":    errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
-		"a late PVC":        PassedOver{Volume: v, Reason: TooLate}.Warning(),
+		"a misfit":                    decideAbout(f, pv).Cause.Error(),
+		"several volumes":             decideAbout(f, pv, pv, pv, pv, pv).Cause.Error(),
+		"a newer namespace":           decideAbout(newer, pv).Cause.Error(),
+		withThreeCommands:             errNeedsAdministrator(f.Claim, v, []Volume{{PV: pv.DeepCopy()}}).Error(),
+		"a restored PVC":              errRestored(f.Claim, v).Error(),
+		"a named volume":              errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
+		"a named, unprotected volume": errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: Unprotected}).Error(),
+		"a named volume that predates the namespace": errNeedsAdministrator(named, v, nil).Error(),
+		"a late PVC": PassedOver{Volume: v, Reason: TooLate}.Warning(),
 	}
 }
 
@@ -79,5 +83,24 @@ func TestExclusionWarnsOfALatePaste(t *testing.T) {
 	want := regexp.MustCompile("For each VOLUME .* only while the PVC waits, or a reinstall gets the wrong volume: `kubectl annotate --overwrite pv VOLUME")
 	if message := messagesWithCommands(63, 40)["several volumes"]; !want.MatchString(message) {
 		t.Error(message)
+	}
+}
+
+func TestPVCThatNamesItsVolumeIsWarnedOfDeletingIt(t *testing.T) {
+	t.Parallel()
+	warning := regexp.MustCompile("cannot get another one. .*[Dd]eleting the PVC can erase the data")
+	f, pv := recreated()
+	f.Claim.Spec.VolumeName = pv.Name
+	passedOver := PassedOver{Volume: VolumeOf(f.Settings, pv, f.Class, released), Reason: TooLate}
+
+	for _, message := range []string{errNamedInVain(f.Claim, passedOver).Error(), FreshVolumeAdvice(f.Claim)} {
+		if !warning.MatchString(message) {
+			t.Errorf("no warning: %s", message)
+		}
+	}
+
+	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+	if message := errNamedInVain(f.Claim, passedOver).Error(); warning.MatchString(message) {
+		t.Errorf("a warning in spite of Retain: %s", message)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -82,6 +83,11 @@ func (d *driver) claimFacts(claim *corev1.PersistentVolumeClaim) waits.ClaimFact
 			Records:    d.ownRecords,
 			RecordsErr: d.recordsErr,
 		},
+	}
+	if waits.IsCopy(claim, pv) {
+		original := guard.ClaimOf(pv)
+		facts.Original = d.claims[original]
+		facts.OriginalErr = locate.ErrIn(original.Namespace, d.claimsErr)
 	}
 	facts.Pods, facts.PodsErr = facts.Cluster.PodsOf(claim)
 	return facts

@@ -71,12 +71,13 @@ func groupByCause(objects []waitingObject, incomplete bool, now time.Time) waitS
 func newCauseGroup(oldest waitingObject, now time.Time) causeGroup {
 	age := max(0, now.Sub(oldest.Since))
 	return causeGroup{
-		Reason:        oldest.Reason,
-		Cause:         oldest.Cause,
-		Stuck:         oldest.Stuck(now),
-		Oldest:        oldest.name,
-		OldestSeconds: int64(age / time.Second),
-		next:          oldest.next,
+		Reason:          oldest.Reason,
+		Cause:           oldest.Cause,
+		Stuck:           oldest.Stuck(now),
+		Oldest:          oldest.name,
+		OldestSeconds:   int64(age / time.Second),
+		next:            oldest.next,
+		needsWholeCause: oldest.NeedsWholeCause(),
 	}
 }
 

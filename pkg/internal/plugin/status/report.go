@@ -160,6 +160,8 @@ type causeGroup struct {
 
 	// next is the plugin command that tells more about the oldest object.
 	next hint.Line
+	// needsWholeCause means that the table must not shorten Cause.
+	needsWholeCause bool
 }
 
 // waitList is a waitSummary with the words that the output uses for its kind of object.

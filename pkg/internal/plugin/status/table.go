@@ -11,7 +11,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
@@ -178,7 +177,7 @@ func (g causeGroup) write(page *query.Page, sidecar *sidecarReport, wide bool) {
 	cause := g.Cause
 	if sidecar != nil && cause == sidecar.Cause {
 		cause = "see Sidecar"
-	} else if !wide && !waits.NeedsWholeCause(g.Reason) {
+	} else if !wide && !g.needsWholeCause {
 		cause = query.Shorten(cause, maxCauseBytes)
 	}
 	state := "waiting"

@@ -25,7 +25,9 @@ func (d *driver) podExitWarnings(terminating []waitingObject) []string {
 	for _, object := range terminating {
 		pvName := object.claim.Spec.VolumeName
 		isHeldByPods := slices.Contains(object.claim.Finalizers, waits.FinalizerInUse)
-		if object.Stuck(d.now) && pvName != "" && isHeldByPods {
+		// A copy doesn't have the volume that it names, and its cause says what depends on it.
+		mayHaveVolume := pvName != "" && !waits.IsCopy(object.claim, d.pvs[pvName])
+		if object.Stuck(d.now) && mayHaveVolume && isHeldByPods {
 			outcome := d.outcomeOfPodExit(d.pvs[pvName])
 			claimsByOutcome[outcome] = append(claimsByOutcome[outcome], object)
 		}

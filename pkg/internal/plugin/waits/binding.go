@@ -6,7 +6,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
@@ -28,13 +27,10 @@ const copiedClaimAdvice = "it stays Lost until it is recreated without the annot
 	storagehelpers.AnnBindCompleted
 
 // waitForBinding returns why a PVC is not bound to the PersistentVolume that its spec.volumeName
-// names. pv is nil if that PersistentVolume does not exist.
+// names. pv is nil if that PersistentVolume does not exist. IsCopy must be false for the two.
 func (c *Cluster) waitForBinding(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) Wait {
 	if pv == nil {
 		return c.waitForMissingPV(claim)
-	}
-	if isReservedForOther(pv, claim) {
-		return newWait(Blocked, reasonNotBound, describeReservation(claim, pv))
 	}
 
 	pvName := claim.Spec.VolumeName
@@ -77,37 +73,6 @@ func (c *Cluster) waitForMissingPV(claim *corev1.PersistentVolumeClaim) Wait {
 	return newWait(Blocked, reasonNotBound, joinClauses(cause, c.suggestPVs(pvName)))
 }
 
-// describeReservation returns the cause for a PVC that names a PersistentVolume whose claimRef
-// refers to another PVC.
-func describeReservation(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) string {
-	pvName := claim.Spec.VolumeName
-	ref := pv.Spec.ClaimRef
-	isLost := claim.Status.Phase == corev1.ClaimLost
-
-	if ref.Namespace == claim.Namespace && ref.Name == claim.Name { // Only the UID differs.
-		return fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, is reserved for an earlier PVC of "+
-			"this name. To bind the two, run %s", pvName, hint.Command(remedy.UndeleteVolumes(pvName)))
-	}
-	if isLost && mayBeKeptOnlyBy(pv, claim) {
-		return fmt.Sprintf("deleting this PVC can erase the data on PersistentVolume %s, whose own PVC %s is gone. "+
-			"To bind the two instead, follow the instructions of %s",
-			pvName, ref.Name, hint.Plugin("explain pv/%s", pvName))
-	}
-
-	cause := fmt.Sprintf("PersistentVolume %s, which spec.volumeName names, is reserved for PVC %s/%s",
-		pvName, ref.Namespace, ref.Name)
-	if !isLost {
-		return cause
-	}
-	cause += ". If this PVC is a copy of that one, " + copiedClaimAdvice +
-		" and spec.volumeName. Deleting the copy does not affect that volume"
-	if pv.Status.Phase == corev1.VolumeBound {
-		// A user who tries to rename a PVC by copying it would delete the original next.
-		cause += ", as long as that PVC exists"
-	}
-	return cause
-}
-
 // waitWithUnreadablePV returns the wait of a PVC that names a PersistentVolume that cannot be read.
 func (f ClaimFacts) waitWithUnreadablePV() Wait {
 	pvName := f.Claim.Spec.VolumeName
@@ -115,12 +80,13 @@ func (f ClaimFacts) waitWithUnreadablePV() Wait {
 	if f.Claim.Status.Phase == corev1.ClaimLost {
 		state = "it has lost PersistentVolume " + pvName + ", whose data may still exist"
 	}
-	return newWait(Unknown, ReasonUnknown, state+": "+Unreadable("read PersistentVolumes", f.PVErr))
+	w := newWait(Unknown, ReasonUnknown, state+": "+Unreadable("read PersistentVolumes", f.PVErr))
+	return w.withAdviceOnData(conditionalWarning(f.Claim))
 }
 
-// waitOfCopiedClaim returns the wait of a PVC that is Lost although it has never been bound. The
+// waitWithoutVolumeName returns the wait of a PVC that is Lost although it has never been bound. The
 // remedy involves deleting the PVC, so the cause also says what that does to the data, if known.
-func (f ClaimFacts) waitOfCopiedClaim() Wait {
+func (f ClaimFacts) waitWithoutVolumeName() Wait {
 	cause := "it is marked as bound but names no volume, like a copy of another PVC: " + copiedClaimAdvice
 	switch {
 	case f.PV != nil:
@@ -130,13 +96,6 @@ func (f ClaimFacts) waitOfCopiedClaim() Wait {
 		cause += ". No volume was created for it, so deleting it erases no data"
 	}
 	return newWait(Blocked, reasonLost, cause)
-}
-
-// mayBeKeptOnlyBy reports whether the PVC, which names pv, may be all that keeps the volume from
-// being deleted. The sidecar doesn't wait for a PVC of another namespace. pv must have a claimRef.
-func mayBeKeptOnlyBy(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	isToBeDeleted := pv.Status.Phase == corev1.VolumeReleased && !guard.Retains(pv)
-	return isToBeDeleted && pv.Spec.ClaimRef.Namespace == claim.Namespace
 }
 
 // isReservedForOther reports whether the claimRef of pv refers to a PVC other than claim, which may

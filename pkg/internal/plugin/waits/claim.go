@@ -45,6 +45,11 @@ type ClaimFacts struct {
 	PV *corev1.PersistentVolume
 	// PVErr is set if the PersistentVolumes could not be read.
 	PVErr error
+	// Original is the PVC that has the name in the claimRef of PV, or nil if there is none. It is
+	// needed only if IsCopy is true.
+	Original *corev1.PersistentVolumeClaim
+	// OriginalErr is set if that PVC could not be read.
+	OriginalErr error
 
 	// NodeSelected is when the scheduler selected a node for the PVC, or zero if that is unknown.
 	NodeSelected time.Time
@@ -81,15 +86,17 @@ func OfClaim(f ClaimFacts) (w Wait, sidecarsTurn bool) {
 
 	switch {
 	case f.Claim.DeletionTimestamp != nil:
-		w = f.Cluster.waitForFinalizers(f.Claim, f.Users)
+		w = f.waitOfDeletedClaim()
 	case f.Claim.Spec.VolumeName != "" && f.PVErr != nil:
 		w = f.waitWithUnreadablePV()
 	case f.Rebind.Action != rebind.Provision:
 		w, sidecarsTurn = f.waitForRebind(attempts)
+	case IsCopy(f.Claim, f.PV):
+		w = f.asCopy().wait()
 	case f.Claim.Spec.VolumeName != "":
 		w = f.Cluster.waitForBinding(f.Claim, f.PV)
 	case f.Claim.Status.Phase == corev1.ClaimLost:
-		w = f.waitOfCopiedClaim()
+		w = f.waitWithoutVolumeName()
 	case AwaitsVelero(f.Claim):
 		w = newWait(Intended, "VeleroRestore", CauseVelero)
 	case f.AwaitsPod():

@@ -139,7 +139,7 @@ func (c *Cluster) chooseRepair(pv *corev1.PersistentVolume) repairStep {
 		return unknownRepair
 	}
 	isClaimGone := isMissing || claim.UID != ref.UID
-	isClaimDeleted := isClaimGone || claim.DeletionTimestamp != nil || c.waitForNamespaceDeletion(claim).Cause != ""
+	isClaimDeleted := isClaimGone || c.isBeingDeleted(claim)
 	hasUnknownFinalizer := len(undo.UnknownFinalizers(pv)) > 0
 
 	switch {

@@ -31,6 +31,7 @@
 // # Other waits of a PVC
 //
 //   - binding.go: it names a PersistentVolume, or is Lost.
+//   - copies.go: the PersistentVolume that it names belongs to another PVC.
 //   - rebind.go: it may get the volume of an earlier PVC of the same name.
 //   - deferral.go: the sidecar has postponed it.
 //   - capacity.go: the published capacity rules out all nodes.

@@ -28,6 +28,28 @@ type Users struct {
 	RecordsErr error
 }
 
+// waitOfDeletedClaim returns why a deleted PVC still exists. For a PVC that names a volume without
+// being bound to it, the cause also says what depends on that PVC.
+func (f ClaimFacts) waitOfDeletedClaim() Wait {
+	w := f.Cluster.waitForFinalizers(f.Claim, f.Users)
+
+	pvName := f.Claim.Spec.VolumeName
+	mayBeCopy := f.PVErr != nil && pvName != "" && f.Claim.Status.Phase != corev1.ClaimBound
+	switch {
+	case mayBeCopy:
+		return w.withAdviceOnData("It names PersistentVolume " + pvName + ", which cannot be read. " +
+			conditionalWarning(f.Claim))
+	case IsCopy(f.Claim, f.PV):
+		return f.asCopy().addToDeletion(w)
+	}
+	return w
+}
+
+// isBeingDeleted reports whether the PVC or its namespace was deleted.
+func (c *Cluster) isBeingDeleted(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.DeletionTimestamp != nil || c.waitForNamespaceDeletion(claim).Cause != ""
+}
+
 // waitForFinalizers returns what the finalizers of a deleted PVC are waiting for.
 func (c *Cluster) waitForFinalizers(claim *corev1.PersistentVolumeClaim, users Users) Wait {
 	const reason = "Finalizer"

@@ -22,7 +22,10 @@ func (f ClaimFacts) waitForRebind(attempts Attempts) (_ Wait, sidecarsTurn bool)
 			Unreadable("get namespaces", f.NamespaceErr)
 		return newWait(Unknown, ReasonUnknown, cause), false
 	case decision.Action == rebind.AwaitUser:
-		return newWait(Blocked, reasonNotRebound, decision.Cause.Error()), false
+		w := newWait(Blocked, reasonNotRebound, decision.Cause.Error())
+		// The cause of a copy ends with a warning against deleting it.
+		w.AdvisesOnData = IsCopy(f.Claim, f.PV)
+		return w, false
 	case decision.Action == rebind.Bind:
 		// The sidecar has to write the PVC's UID into the claimRef of the earlier volume.
 		return attempts.waitForSidecar(), true

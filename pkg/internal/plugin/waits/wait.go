@@ -43,20 +43,31 @@ type Wait struct {
 	HeldBy string
 	// LacksSpace means that the published capacity has no room for the PVC.
 	LacksSpace bool
+	// AdvisesOnData means that Cause ends with advice on which the PVC's data may depend.
+	AdvisesOnData bool
 }
 
 // ReasonUnknown is the Reason of a wait whose cause cannot be determined.
 const ReasonUnknown = "Unknown"
 
-// NeedsWholeCause reports whether the cause of a wait with this reason must not be shortened.
-// Shortening could drop a warning about the data, the zone that a pod needs, or the remedy.
-func NeedsWholeCause(reason string) bool {
-	switch reason {
+// NeedsWholeCause reports whether the cause must not be shortened. Shortening could drop a warning
+// about the data, the zone that a pod needs, or the remedy.
+func (w Wait) NeedsWholeCause() bool {
+	switch w.Reason {
 	case ReasonVolumesConflict, ReasonNoNodeForVolume, ReasonNodeCleanup,
 		reasonNodeGone, reasonTerminating, reasonLost, reasonOrphaned:
 		return true
 	}
-	return false
+	return w.AdvisesOnData
+}
+
+// withAdviceOnData returns a copy of the wait whose cause ends with the advice, unless that is empty.
+func (w Wait) withAdviceOnData(advice string) Wait {
+	if advice != "" {
+		w.Cause += ". " + advice
+		w.AdvisesOnData = true
+	}
+	return w
 }
 
 // stuckAfter is how long a wait that should end by itself may last before it counts as stuck.
