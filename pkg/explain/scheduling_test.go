@@ -156,7 +156,7 @@ func TestOutdatedEventsAboutSchedulingAreNotQuoted(t *testing.T) {
 	expectAnswers(t, map[string]trouble{
 		"the pod has a node":      {steps: steps{starting, poolIsFull, limitIsReached}, neverSays: quote},
 		"a gated pod":             {steps: steps{unscheduled, gated, poolIsFull, limitIsReached}, neverSays: quote},
-		"a scale-up":              {steps: steps{unscheduled, poolIsFull, warned("FailedScaleUp", "sold out"), scalesUp(9)}, neverSays: quote},
+		"a scale-up":              {steps: steps{unscheduled, poolIsFull, scalesUp(9)}, neverSays: quote},
 		"a nomination":            {steps: steps{unscheduled, limitIsReached, nominated}, neverSays: quote},
 		"an earlier pod":          {steps: steps{unscheduled, poolIsFull, func(s *scene) { s.pod.UID = "successor" }}, neverSays: quote},
 		"kube-scheduler":          {steps: steps{unscheduled, refusal("default-scheduler", "an earlier cause", 9)}, neverSays: quote},
@@ -165,6 +165,31 @@ func TestOutdatedEventsAboutSchedulingAreNotQuoted(t *testing.T) {
 		"the PVC holds it up":     {steps: steps{unbound, poolIsFull}, neverSays: "NotTriggerScaleUp", stuck: true},
 		"the Warning of its gate": {steps: steps{unscheduled, gated, warned("Inadmissible", "no such queue")}, explains: "no such queue"},
 		"a pod without a PVC":     {steps: steps{unscheduled, unused, poolIsFull}, args: "pod/app -n shop", explains: "max node group size"},
+	})
+}
+
+func TestScaleUpThatFails(t *testing.T) {
+	t.Parallel()
+	const (
+		announcement = `For pod app, cluster-autoscaler reported TriggeredScaleUp \(8h ago\): pod triggered scale-up\. `
+		failure      = `For pod app, cluster-autoscaler reported FailedScaleUp \(9h ago\): sold out`
+	)
+	soldOut := reports("cluster-autoscaler", corev1.EventTypeWarning, "FailedScaleUp", "sold out", 9)
+	expectAnswers(t, map[string]trouble{
+		"a second attempt": {
+			steps:     steps{unscheduled, poolIsFull, soldOut, scalesUp(8)},
+			explains:  announcement + failure,
+			neverSays: "NotTriggerScaleUp",
+		},
+		"no second attempt": {
+			steps:     steps{unscheduled, scalesUp(10), soldOut},
+			explains:  failure,
+			neverSays: "TriggeredScaleUp",
+		},
+		"the second attempt succeeds": {
+			steps:     steps{starting, soldOut, scalesUp(8)},
+			neverSays: "TriggeredScaleUp",
+		},
 	})
 }
 

@@ -82,10 +82,16 @@ func (c *Cluster) currentSchedulingEvents(pod *corev1.Pod, events []*corev1.Even
 
 	var current []*corev1.Event
 	seen := sets.New[string]()
-	for _, event := range slices.Backward(oldestFirst) {
+	for i, event := range slices.Backward(oldestFirst) {
 		if event == scaleUp {
-			break // A node is on its way, so all earlier events are outdated.
+			// A node is on its way, so earlier events are outdated. The exception is a failed
+			// scale-up, because the new attempt may fail for the same reason.
+			if failure := newestEvent(events, "FailedScaleUp"); slices.Contains(oldestFirst[:i], failure) {
+				current = append(current, scaleUp, failure)
+			}
+			break
 		}
+
 		key := reporterOf(event) + "/" + event.Reason
 		if !seen.Has(key) && !c.isSupersededByState(pod, event) {
 			current = append(current, event)
