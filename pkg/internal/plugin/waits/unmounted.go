@@ -1,24 +1,28 @@
 package waits
 
 import (
+	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // OfUnmounted returns a finding if pods list the PVC among their volumes, but none of their
-// containers mounts it. Such pods look healthy, and lose their files with each restart. Otherwise
-// it returns nil.
+// containers mounts it. Such pods look healthy, but can lose their files with each restart.
+// Otherwise it returns nil.
 func (c *Cluster) OfUnmounted(claim *corev1.PersistentVolumeClaim) []Finding {
-	// If the user has asked about an application, only its pods count.
+	allPods := c.Pods.bestEffort().using(claim)
+	// If the user has asked about an application, only its pods get the warning.
 	pods := c.appPods
 	if pods == nil {
-		pods = c.Pods.bestEffort()[KeyOf(claim)]
+		pods = allPods
 	}
 
 	var podNames []string
 	for _, pod := range pods {
-		if isDone(pod) || !Uses(pod, claim) {
+		if workload.HasEnded(pod) || !Uses(pod, claim) {
 			continue
 		}
 		if !leavesUnmounted(pod, claim.Name) {
@@ -31,11 +35,21 @@ func (c *Cluster) OfUnmounted(claim *corev1.PersistentVolumeClaim) []Finding {
 		return nil
 	}
 
+	names := Enumerate(podNames, ", ")
+	risk := "so nothing is written to this volume, and a restart can lose the data that is meant for it"
+	mountsClaim := func(pod *corev1.Pod) bool { return !leavesUnmounted(pod, claim.Name) }
+	if i := slices.IndexFunc(allPods, mountsClaim); i >= 0 {
+		// That pod has finished, or belongs to another application, and proves nothing. It may be a
+		// task of a pipeline whose helper only reserves the node, or a Job that prepared the volume
+		// for a pod that lacks its mount.
+		risk = fmt.Sprintf("unlike those of pod %s. If pod %s is meant to write to this volume, "+
+			"a restart can lose that data", allPods[i].Name, names)
+	}
+
 	w := newWaitf(Intended, "",
-		"no container of pod %s mounts it, so nothing is written to this volume, "+
-			"and a restart can lose the data that is meant for it. "+
+		"no container of pod %s mounts it, %s. "+
 			"Copy that data out of the pod first, and then add the volume to volumeMounts or volumeDevices",
-		Enumerate(podNames, ", "))
+		names, risk)
 	return []Finding{{Wait: w, Claim: KeyOf(claim)}}
 }
 
