@@ -57,7 +57,7 @@ func (c *Cluster) SimilarClaims(missing types.NamespacedName) string {
 func (c *Cluster) describeMisspellings(claim *corev1.PersistentVolumeClaim) string {
 	var clauses []string
 	for _, key := range c.misspellingsOf(KeyOf(claim)) {
-		pod := c.TroubledPods.bestEffort()[key][0]
+		pod := filter(c.TroubledPods.bestEffort()[key], awaitsStart)[0]
 		clause := fmt.Sprintf("pod %s is waiting for PVC %s, which does not exist", pod.Name, Quote(key.Name))
 		clauses = append(clauses, clause)
 	}
@@ -69,7 +69,7 @@ func (c *Cluster) describeMisspellings(claim *corev1.PersistentVolumeClaim) stri
 func (c *Cluster) misspellingsOf(intended types.NamespacedName) []types.NamespacedName {
 	var misspellings []types.NamespacedName
 	for key, pods := range c.TroubledPods.bestEffort() {
-		if key.Namespace != intended.Namespace || !awaitsStart(pods[0]) {
+		if key.Namespace != intended.Namespace || !slices.ContainsFunc(pods, awaitsStart) {
 			continue
 		}
 		if mayBeTypo(key.Name, intended.Name) && c.isClaimMissing(key.Namespace, key.Name) {
