@@ -51,6 +51,7 @@ func (a Application) volumes() []corev1.Volume {
 
 // AskAbout makes all further answers of the Cluster put the pods of the application first.
 func (c *Cluster) AskAbout(a Application) {
+	c.appObject = a.Object
 	c.appPods = a.Pods
 	c.troubledAppPods = c.troubledPodsOf(a)
 }

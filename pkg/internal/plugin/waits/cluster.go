@@ -35,7 +35,7 @@ type Cluster struct {
 	// TroubledPods has at least the pods for which IsTroubled is true. It needs much less memory
 	// than Pods.
 	TroubledPods Lazy[Pods]
-	// Workloads has the workloads that use PVCs and lack pods.
+	// Workloads has the workloads that use PVCs and lack pods, and those that are on hold.
 	Workloads Lazy[Workloads]
 	// Events is keyed by the kind of the involved object. Each list has at least the events for
 	// which NeedsEvent is true.
@@ -57,7 +57,9 @@ type Cluster struct {
 	// StatefulSets has all StatefulSets, unlike Workloads. Only SchedulingNotes reads it.
 	StatefulSets Lazy[map[types.UID]*appsv1.StatefulSet]
 
-	// appPods are the pods of the application that the user has asked about; see AskAbout.
+	// appObject is the pod or workload that the user has asked about, or nil; see AskAbout.
+	appObject metav1.Object
+	// appPods are the pods of that application.
 	appPods []*corev1.Pod
 	// troubledAppPods are those among appPods that aren't working.
 	troubledAppPods []*corev1.Pod

@@ -12,9 +12,10 @@ import (
 
 // This file quotes what schedulers and autoscalers report about a pod that has no node.
 
-// SchedulingNotes returns sentences that add to the cause if the pods of a PVC have no node. The PVC
-// need not exist, and its name is empty for an application without PVCs. The notes are only for an
-// answer about a single object, because in a list they would displace the cause.
+// SchedulingNotes returns sentences that add to the cause if the pods of a PVC have no node, or if
+// their workload is on hold. The PVC need not exist, and its name is empty for an application
+// without PVCs. The notes are only for an answer about a single object, because in a list they would
+// displace the cause.
 func (c *Cluster) SchedulingNotes(key types.NamespacedName) []string {
 	pods := slices.Concat(c.troubledAppPods, c.TroubledPods.bestEffort()[key])
 
@@ -22,6 +23,9 @@ func (c *Cluster) SchedulingNotes(key types.NamespacedName) []string {
 	var notes []string
 	if !c.claimHoldsUpPods(key) {
 		notes = c.quoteSchedulingEvents(filter(pods, awaitsScheduler))
+	}
+	if note := c.noteOnHold(key); note != "" {
+		notes = append(notes, note)
 	}
 
 	// A pod that misspells the PVC's name may also need a corrected template.

@@ -11,13 +11,16 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
 // This file works out which pods and PVCs a workload should create, but has not created.
 
 const kindDeployment = "Deployment"
 
-// Workloads has the workloads that use PVCs and lack pods, keyed by namespace.
+// Workloads has the workloads that use PVCs and lack pods, and those that are on hold, keyed by
+// namespace.
 type Workloads map[string][]*workloadSummary
 
 // workloadSummary is a Deployment, StatefulSet, DaemonSet or Job, reduced to the fields that show
@@ -33,6 +36,9 @@ type workloadSummary struct {
 	existingPods int32
 	// sharedClaims has the names of the PVCs that all its pods use. Only Workloads.Add sets it.
 	sharedClaims []string
+	// isOnHold means that the workload would create pods from its current template, but is paused or
+	// suspended.
+	isOnHold bool
 
 	// replicaFailure is the message of a Deployment's ReplicaFailure condition, or is empty. The
 	// other kinds report a failure to create a pod only in events.
@@ -43,7 +49,8 @@ type workloadSummary struct {
 	firstOrdinal int
 }
 
-// Add keeps a Deployment, StatefulSet, DaemonSet or Job if it uses PVCs and lacks pods.
+// Add keeps a Deployment, StatefulSet, DaemonSet or Job if it uses PVCs and lacks pods, or if it is
+// on hold.
 func (all Workloads) Add(object metav1.Object) {
 	summary, volumes := summarizeWorkload(object)
 	for _, v := range volumes {
@@ -52,9 +59,10 @@ func (all Workloads) Add(object metav1.Object) {
 		}
 	}
 
-	lacksPods := summary.existingPods < summary.wantedPods || summary.replicaFailure != ""
 	usesClaims := len(summary.sharedClaims) > 0 || len(summary.claimTemplates) > 0
-	if lacksPods && usesClaims && object.GetDeletionTimestamp() == nil {
+	// The pods of a paused Deployment may use PVCs that its template doesn't have.
+	isRelevant := summary.isOnHold || (usesClaims && summary.lacksPods())
+	if isRelevant && object.GetDeletionTimestamp() == nil {
 		all[summary.key.Namespace] = append(all[summary.key.Namespace], summary)
 	}
 }
@@ -72,6 +80,9 @@ func summarizeWorkload(object metav1.Object) (*workloadSummary, []corev1.Volume)
 		summary.existingPods = typed.Status.Replicas
 		if typed.Status.UpdatedReplicas < summary.wantedPods {
 			summary.replicaFailure = replicaFailureOf(typed)
+			// A paused Deployment still scales, so the pause is no cause if all its pods are up to date.
+			isUpToDate := summary.existingPods > 0 && typed.Status.UpdatedReplicas == summary.existingPods
+			summary.isOnHold = typed.Spec.Paused && !isUpToDate
 		}
 		volumes = typed.Spec.Template.Spec.Volumes
 	case *appsv1.StatefulSet:
@@ -94,8 +105,11 @@ func summarizeWorkload(object metav1.Object) (*workloadSummary, []corev1.Volume)
 	case *batchv1.Job:
 		summary.kind = "Job"
 		summary.existingPods = typed.Status.Active
-		if !isSuspendedOrOver(typed) {
-			summary.wantedPods = 1
+		if !isOver(typed) {
+			summary.isOnHold = ptr.Deref(typed.Spec.Suspend, false)
+			if !summary.isOnHold {
+				summary.wantedPods = 1
+			}
 		}
 		volumes = typed.Spec.Template.Spec.Volumes
 	}
@@ -113,17 +127,21 @@ func replicaFailureOf(deployment *appsv1.Deployment) string {
 	return message
 }
 
-// isSuspendedOrOver reports whether the Job has a true condition. Every type of condition that a Job
-// can have means that it is suspended or over.
-func isSuspendedOrOver(job *batchv1.Job) bool {
+// isOver reports whether the Job creates no further pods. Every type of condition that a Job can have
+// means that, except Suspended.
+func isOver(job *batchv1.Job) bool {
 	return slices.ContainsFunc(job.Status.Conditions, func(condition batchv1.JobCondition) bool {
-		return condition.Status == corev1.ConditionTrue
+		return condition.Status == corev1.ConditionTrue && condition.Type != batchv1.JobSuspended
 	})
 }
 
 // String returns the kind and name, for use in a cause.
 func (w *workloadSummary) String() string {
 	return w.kind + " " + w.key.Name
+}
+
+func (w *workloadSummary) lacksPods() bool {
+	return w.existingPods < w.wantedPods || w.replicaFailure != ""
 }
 
 func (w *workloadSummary) hasClaimTemplate(name string) bool {
@@ -170,6 +188,42 @@ func (w *workloadSummary) claimsThroughNextPod() []types.NamespacedName {
 func (c *Cluster) workloadsUsing(claim types.NamespacedName) []*workloadSummary {
 	return filter(c.Workloads.bestEffort()[claim.Namespace], func(summary *workloadSummary) bool {
 		template, _ := summary.templateOf(claim.Name)
-		return template != nil || slices.Contains(summary.sharedClaims, claim.Name)
+		usesClaim := template != nil || slices.Contains(summary.sharedClaims, claim.Name)
+		return usesClaim && summary.lacksPods()
 	})
+}
+
+// noteOnHold returns a sentence about the first paused Deployment or suspended Job that concerns the
+// PVC, or "". It suggests no command, because a rollout is paused on purpose, and a queue suspends a
+// Job until it is that Job's turn.
+func (c *Cluster) noteOnHold(claim types.NamespacedName) string {
+	pods, err := c.TroubledPods.get(claim.Namespace)
+	if err != nil || claim.Name == "" {
+		// A caller who can't list pods is unlikely to see workloads, and without a PVC the hold has
+		// nothing to do with storage.
+		return ""
+	}
+
+	isConcerned := func(summary *workloadSummary) bool {
+		if c.appObject != nil {
+			// Many Jobs can share a PVC, so only the application that the user has asked about counts.
+			return summary.uid == c.appObject.GetUID() || slices.ContainsFunc(c.appPods, summary.owns)
+		}
+		return slices.Contains(summary.sharedClaims, claim.Name) || slices.ContainsFunc(pods[claim], summary.owns)
+	}
+	for _, summary := range c.Workloads.bestEffort()[claim.Namespace] {
+		if !summary.isOnHold || !isConcerned(summary) {
+			continue
+		}
+		if summary.kind == kindDeployment {
+			return summary.String() + " is paused, so its current template is not rolled out."
+		}
+		return summary.String() + " is suspended, perhaps by a queue, and creates no pod until it is resumed."
+	}
+	return ""
+}
+
+// owns reports whether a pod of the workload's namespace belongs to it. It is false for any Job.
+func (w *workloadSummary) owns(pod *corev1.Pod) bool {
+	return workload.OfPod(pod).Ref == workload.Ref{Kind: workload.Kind(w.kind), Name: w.key.Name}
 }
