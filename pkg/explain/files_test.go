@@ -46,17 +46,19 @@ func TestDriverThatKeepsTheFiles(t *testing.T) {
 		kept   = "removed from Kubernetes immediately.*the driver keeps the files"
 		erased = "deleted immediately|erased"
 	)
-	with := func(parameters map[string]string) func(*scene) {
+	with := func(handle string, parameters map[string]string) func(*scene) {
 		return func(s *scene) {
 			s.class.Parameters = parameters
+			s.pv.Spec.CSI.VolumeHandle = handle
 			s.pv.Spec.CSI.VolumeAttributes = maps.Clone(parameters)
 			s.pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity] = "sidecar"
 		}
 	}
 	nfs := func(onDelete string) func(*scene) {
-		return with(map[string]string{"server": "nas", "onDelete": onDelete})
+		return with("nas#share#pv##"+onDelete, map[string]string{"server": "nas", "onDelete": onDelete})
 	}
-	smb := with(map[string]string{"source": "//nas/share", "ondelete": "Archive"})
+	smb := with("nas/share#pv##Archive", map[string]string{"source": "//nas/share", "ondelete": "Archive"})
+	handle := func(handle string) func(*scene) { return func(s *scene) { s.pv.Spec.CSI.VolumeHandle = handle } }
 	delayed := func(s *scene) { s.class.Annotations = map[string]string{wellknown.AnnDeleteDelay: "72h"} }
 	handwritten := func(s *scene) { delete(s.pv.Spec.CSI.VolumeAttributes, wellknown.AttributeIdentity) }
 	olderThanClass := func(s *scene) { delete(s.pv.Spec.CSI.VolumeAttributes, "onDelete") }
@@ -65,9 +67,16 @@ func TestDriverThatKeepsTheFiles(t *testing.T) {
 		"archive":          {steps: steps{smb}, explains: kept + ".*archive", shows: kept, neverSays: erased},
 		"after a delay":    {steps: steps{nfs("retain"), delayed}, explains: "kept for 72h.*keeps the files"},
 		"delete":           {steps: steps{nfs("delete")}, explains: erased, neverSays: "keeps the files"},
-		"another driver":   {steps: steps{with(map[string]string{"onDelete": "retain"})}, explains: erased, neverSays: "keeps the files"},
-		"a handwritten PV": {steps: steps{nfs("retain"), handwritten}, explains: erased},
+		"another driver":   {steps: steps{with("a#b#c#retain#retain", map[string]string{"onDelete": "retain"})}, explains: erased, neverSays: "keeps the files"},
+		"a handwritten PV": {steps: steps{nfs("retain"), handwritten, handle("by-hand")}, explains: erased},
 		"an older PV":      {steps: steps{nfs("retain"), olderThanClass}, explains: erased},
+
+		"a handwritten PV with the driver's handle": {steps: steps{nfs("retain"), handwritten}, explains: kept},
+		"a recreated PV that got the attribute":     {steps: steps{nfs("retain"), handle("nas#share#pv##")}, explains: erased},
+		"an SMB volume that got the attribute":      {steps: steps{smb, handle("nas/share#pv##")}, explains: erased},
+		"a handle with the other setting":           {steps: steps{nfs("retain"), handle("nas#share#pv##archive")}, explains: erased},
+		"an NFS handle with too few parts":          {steps: steps{nfs("retain"), handwritten, handle("nas#share#pv#retain")}, explains: erased},
+		"an SMB handle with too many parts":         {steps: steps{smb, handwritten, handle("nas#share#pv##archive")}, explains: erased},
 		"a deleted PVC": {
 			steps:     steps{nfs("retain"), func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }},
 			explains:  "the PersistentVolume is removed immediately, but the driver keeps the files",

@@ -130,3 +130,27 @@ func TestFilesThatAreToBeRetainedAreNeitherErasedNorRenamed(t *testing.T) {
 		})
 	}
 }
+
+// The driver reads onDelete from the handle, so the attribute of a recreated PersistentVolume keeps nothing.
+func TestVolumeWhoseHandleKeepsTheFilesGoesLast(t *testing.T) {
+	t.Parallel()
+	for _, onDelete := range []string{"retain", "archive"} {
+		t.Run(onDelete, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				provisioned := inDirectory(released("provisioned"))
+				provisioned.Spec.CSI.VolumeAttributes["onDelete"] = onDelete
+				provisioned.Spec.CSI.VolumeHandle += "#" + onDelete
+				w.add(provisioned)
+				recreated := inDirectory(released("recreated").Annotation(wellknown.AnnDeleteDelay, "1h"))
+				recreated.Spec.CSI.VolumeAttributes["onDelete"] = "retain"
+				w.add(recreated)
+
+				w.start()
+				w.pass(time.Hour + time.Minute)
+				if got := w.called(); !slices.Equal(got, []string{"nas#export#team#provisioned#" + onDelete}) {
+					w.Errorf("DeleteVolume calls: %v", got)
+				}
+			})
+		})
+	}
+}

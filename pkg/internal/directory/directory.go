@@ -37,6 +37,8 @@ type Directory struct {
 	Known bool
 	// Archives reports that DeleteVolume renames the directory instead of erasing it, and Retains that it leaves it alone.
 	Archives, Retains bool
+	// Confirmed reports that the volume handle agrees with Archives or Retains, which come from an attribute.
+	Confirmed bool
 	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only then
 	// does a StaticNFS volume count. Earlier, its usual Retain would end the delay. And without a delay,
 	// a forgotten one would keep the old files for a recreated PVC.
@@ -44,8 +46,14 @@ type Directory struct {
 }
 
 // Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory itself.
+// An unconfirmed setting ranks below each confirmed one, because the NFS and SMB drivers ignore it.
+// It still counts, because another driver may have it elsewhere in its handles.
 func (d Directory) Keeps() int {
 	switch {
+	case d.Retains && d.Confirmed:
+		return 4
+	case d.Archives && d.Confirmed:
+		return 3
 	case d.Retains:
 		return 2
 	case d.Archives:

@@ -21,6 +21,7 @@ func TestOfPV(t *testing.T) {
 	t.Parallel()
 	archiving := owned(FileServer, "nas", "a")
 	archiving.Archives = true
+	archiving.Confirmed = true
 	for name, tc := range map[string]struct {
 		handle     string
 		attributes values

@@ -196,6 +196,36 @@ func OnDelete(parameters map[string]string) string {
 	return ""
 }
 
+// OnDeleteOfPV is OnDelete for an existing volume. DeleteVolume gets only the volume handle, so an
+// attribute counts only if the handle agrees. A handwritten or recreated PersistentVolume can have
+// any attribute.
+func OnDeleteOfPV(pv *corev1.PersistentVolume) string {
+	const (
+		// An NFS handle has the form server#share#subDir#uuid#onDelete.
+		indexInNFSHandle = 4
+		// An SMB handle has the form source#subDir#uuid#onDelete.
+		indexInSMBHandle = 3
+	)
+	source := pv.Spec.CSI
+	if source == nil {
+		return ""
+	}
+	onDelete := OnDelete(source.VolumeAttributes)
+	if onDelete == "" {
+		return ""
+	}
+
+	index := indexInSMBHandle
+	if values(source.VolumeAttributes).get(keyServer) != "" {
+		index = indexInNFSHandle
+	}
+	parts := strings.Split(source.VolumeHandle, "#")
+	if index < len(parts) && strings.EqualFold(parts[index], onDelete) {
+		return onDelete
+	}
+	return ""
+}
+
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
 	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters}
@@ -218,7 +248,9 @@ func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 	subDir := strings.Trim(attributes.get(keySubDir), "/")
 	// DeleteVolume gets only the handle, so the driver can delete the directory only if the handle names it.
 	inHandle := subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)
-	return onFileServer(attributes, subDir, inHandle)
+	d := onFileServer(attributes, subDir, inHandle)
+	d.Confirmed = d.Known && OnDeleteOfPV(pv) != ""
+	return d
 }
 
 // onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source is //server/share.

@@ -116,7 +116,7 @@ func fateOfData(pv *corev1.PersistentVolume, class *storagev1.StorageClass, dela
 	case classShortensDelay:
 		fate.Text += ", because the StorageClass overrides the PersistentVolume's delay of " + delay.Format(pvDelay)
 	}
-	return fate.withKeptFiles(onDeleteOf(pv))
+	return fate.withKeptFiles(directory.OnDeleteOfPV(pv))
 }
 
 func deletedBecause(reason string) Fate {

@@ -11,6 +11,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -57,7 +58,7 @@ func (h Held) AfterPodExit() PodExit {
 	}
 
 	exit := h.predictErasure()
-	if onDelete := onDeleteOf(h.PV); onDelete != "" && !h.retains() {
+	if onDelete := directory.OnDeleteOfPV(h.PV); onDelete != "" && !h.retains() {
 		// This driver keeps the files, so only the PersistentVolume is lost.
 		rewording := strings.NewReplacer("the data", "the PersistentVolume", "erased", "removed")
 		exit.Text = rewording.Replace(exit.Text) + ", but " + keptFilesClause(onDelete)
