@@ -20,7 +20,7 @@ func (r *rescue) companions(p plan, matches func(types.NamespacedName) bool) []s
 	found := []string{p.target.Name}
 	for i := 0; i < len(found); i++ {
 		ofSamePods := claimsOf(r.workloads.podsUsing(found[i])...)
-		ofSameReplica := r.workloads.claimsOfSameReplica(found[i])
+		ofSameReplica := r.workloads.claimsOfSameReplica(found[i], r.expectedPods)
 		for _, name := range slices.Concat(ofSamePods, ofSameReplica) {
 			if slices.Contains(found, name) || r.isNamed(name) {
 				continue

@@ -415,6 +415,38 @@ func TestPVCsOfAReplicaAreCompanionsWithoutItsPod(t *testing.T) {
 	simulate(t, held, healthy("wal-db-0"), recreatedClaim("wal-db-1")).want("data-db-0 --restart", "exit 0 bound+Retain", "")
 }
 
+func TestSharedPVCIsACompanionOnlyOfAnExpectedReplica(t *testing.T) {
+	t.Parallel()
+	scaledTo := func(replicas int32) change {
+		return func(w *world) {
+			w.sets[0].Spec.Replicas = &replicas
+			w.pods = nil
+		}
+	}
+	stillStopping := all(lingering, func(w *world) { w.sets[0].Spec.Replicas = new(int32(0)) })
+	held := all(heldClaim("shared"), pod("web", "shared"))
+	recreatedWAL := all(recreatedClaim("wal-db-0"), func(w *world) {
+		templates := &w.sets[0].Spec.VolumeClaimTemplates
+		*templates = append(*templates, *fixture.BareClaim("wal").Class("c").Obj())
+	})
+	for name, tc := range map[string]struct {
+		world        change
+		want, saying string
+	}{
+		"scaled to zero, and it is Terminating": {all(scaledTo(0), held), "exit 0 bound+Retain", "undelete -n team shared"},
+		"scaled to zero, and it is recreated":   {all(scaledTo(0), recreatedClaim("shared")), "exit 0 bound+Retain", ""},
+		"the replica is expected":               {all(scaledTo(1), held), "exit 1 refused", "deleted PVC shared"},
+		"the replica is still stopping":         {all(stillStopping, held), "exit 1 refused", "deleted PVC shared"},
+		"a PVC of the replica itself":           {all(scaledTo(0), recreatedWAL), "exit 1 refused", "recreated PVC wal-db-0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := simulate(t, noVolumes, recreatedClaim("data-db-0"), statefulSet(1, "shared"), tc.world)
+			s.want("data-db-0 --restart", tc.want, tc.saying)
+		})
+	}
+}
+
 func TestMisfitIsIgnoredOnlyIfTheStatefulSetIsNewer(t *testing.T) {
 	t.Parallel()
 	enlarged := func(setIsNewerBy time.Duration) change {

@@ -67,7 +67,7 @@ func (w workloads) expectedPods() []*corev1.Pod {
 }
 
 // placeholderPod returns a pod with the owner and the volumes that the StatefulSet's replica of the
-// given name would have. It is never Ready.
+// given name would have. The volumes of the pod template come first. It is never Ready.
 func placeholderPod(set *appsv1.StatefulSet, name string) *corev1.Pod {
 	owner := metav1.NewControllerRef(set, statefulSetKind.WithVersion("v1"))
 	pod := &corev1.Pod{
@@ -116,13 +116,21 @@ func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.
 }
 
 // claimsOfSameReplica returns the names of all claims of the StatefulSet replica to which the given
-// claim belongs. It returns nil if the claim isn't from a StatefulSet's template.
-func (w workloads) claimsOfSameReplica(claim string) []string {
+// claim belongs. It returns nil if the claim isn't from a StatefulSet's template. expectedPods
+// is the result of the method of that name.
+func (w workloads) claimsOfSameReplica(claim string, expectedPods []*corev1.Pod) []string {
 	set, _ := w.claimFromTemplate(claim)
 	if set == nil {
 		return nil
 	}
-	return claimsOf(placeholderPod(set, set.Name+ordinalSuffix.FindString(claim)))
+
+	replica := placeholderPod(set, set.Name+ordinalSuffix.FindString(claim))
+	if !w.isFromTemplate(claim, expectedPods) {
+		// The replica was scaled away, so no pod ties its own claims to those that all replicas share.
+		shared := len(set.Spec.Template.Spec.Volumes)
+		replica.Spec.Volumes = replica.Spec.Volumes[shared:]
+	}
+	return claimsOf(replica)
 }
 
 // isFromTemplate reports whether one of the pods has the claim from its StatefulSet's template.
