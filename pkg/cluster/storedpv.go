@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -93,10 +94,11 @@ func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
 	}
 }
 
-// neededAnnotations are those that the guards of a deletion read, those that its request is made from, and the one that
-// tells a volume which Kubernetes has chosen from one that was rebound.
+// neededAnnotations are those that the guards of a deletion read, those that its request is made from, the one that
+// tells a volume which Kubernetes has chosen from one that was rebound, and one that makes Retain harmful advice.
 var neededAnnotations = append(guard.Annotations(),
-	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace, storagehelpers.AnnBoundByController)
+	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace, storagehelpers.AnnBoundByController,
+	retention.AnnHostPV)
 
 // ownPV reports whether this driver may have to delete a PersistentVolume or clone it. One that another provisioner created
 // for this driver is only cloned. One that an administrator created for a volume of the in-tree plugin may prevent a deletion.

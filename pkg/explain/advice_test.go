@@ -97,6 +97,45 @@ func TestWayOutOfADeletedBoundPV(t *testing.T) {
 	expectAnswers(t, troubles)
 }
 
+func TestDeletedPVThatVclusterSyncs(t *testing.T) {
+	t.Parallel()
+	const (
+		warning = "vcluster can delete the host's PersistentVolume.*Copy the files"
+		harmful = "undelete|kubectl patch|only the reclaim policy Retain|is retained"
+	)
+	synced := func(s *scene) { metav1.SetMetaDataAnnotation(&s.pv.ObjectMeta, "vcluster.loft.sh/host-pv", s.pv.Name) }
+	claimDeleted := func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }
+	troubles := map[string]trouble{
+		"it isn't deleted":            {steps: steps{synced}, explains: "its volume is deleted immediately", neverSays: "vcluster"},
+		"it is released, with Retain": {steps: steps{synced, retained, released}, args: "pv/pv-data", explains: "undelete pv/pv-data"},
+	}
+	nfs := withSource(corev1.PersistentVolumeSource{NFS: &corev1.NFSVolumeSource{}})
+	troubles["not a CSI volume"] = trouble{
+		steps:     steps{nfs, synced, pvDeleted},
+		args:      "pv/pv-data",
+		explains:  warning,
+		shows:     "Warning: PersistentVolume pv-data was deleted.*" + warning,
+		neverSays: harmful,
+	}
+	for name, more := range map[string]steps{
+		"without Retain":     nil,
+		"with Retain":        {retained, attachRequired(false)},
+		"its PVC is deleted": {claimDeleted},
+	} {
+		for _, args := range []string{"shop/data", "pv/pv-data"} {
+			troubles[name+"/"+args] = trouble{
+				steps:     slices.Concat(more, steps{synced, pvDeleted}),
+				args:      args,
+				explains:  warning,
+				shows:     warning,
+				neverSays: harmful,
+				stuck:     true,
+			}
+		}
+	}
+	expectAnswers(t, troubles)
+}
+
 func unknownFinalizer(s *scene) { s.pv.Finalizers = []string{"example.com/backup"} }
 func ofJuiceFS(s *scene)        { s.pv.Spec.CSI.Driver = "csi.juicefs.com" }
 

@@ -239,6 +239,18 @@ func TestClaimIsWarnedWhenItsVolumeIsPruned(t *testing.T) {
 	}
 }
 
+// This needs the whole controller, whose cache drops most annotations.
+func TestNoRetainIsAdvisedForAPrunedVolumeOfVcluster(t *testing.T) {
+	inWorld(t, func(w *world) {
+		pv := withOwnDelay("72h").Annotation("vcluster.loft.sh/host-pv", "pv")
+		w.add(pv.Phase(corev1.VolumeBound).Finalizer("kubernetes.io/pv-protection").Obj())
+		w.start()
+		w.check(w.client.CoreV1().PersistentVolumes().Delete(w.Context(), "pv", metav1.DeleteOptions{}))
+		w.editPV(func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"changed": "again"} })
+		w.wantEvents(1, "Warning DeleteDelayLost", "without the delete delay. vcluster can delete", "Copy the files")
+	})
+}
+
 func TestCopiedOptOutGoesWhenTheVolumeIsBoundAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		wantOptOut := func(value, copiedFor string) {

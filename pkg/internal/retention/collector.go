@@ -39,12 +39,14 @@ func MayBeCollected(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) bool 
 // RepairHazard says why a Terminating PersistentVolume must not be recreated while its PVC still
 // exists. The text has no final period, and is empty if no hazard is known.
 //
-// Once the PVC is deleted too, use MayBeCollected instead. Carina's PersistentVolume is then about
-// to vanish anyway, so recreating it can only help.
+// Once the PVC is deleted too, use MayBeCollected and IsStandIn instead. Carina's PersistentVolume
+// is then about to vanish anyway, so recreating it can only help.
 func RepairHazard(pv *corev1.PersistentVolume, driverPods []*corev1.Pod) string {
 	switch {
 	case MayBeCollected(pv, driverPods):
 		return CollectorWarning
+	case isDeletedCopyOfHostPV(pv):
+		return HostPVWarning
 	case isTerminatingVolumeOf(pv, carinaDriver):
 		return "Carina erases a volume whose PersistentVolume is missing, even with Retain. " +
 			"Copy the files before any pod that uses them stops"

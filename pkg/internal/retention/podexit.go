@@ -4,6 +4,7 @@ package retention
 // its volume is released. This file predicts what then happens to the data.
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -74,11 +75,9 @@ func (h Held) retains() bool {
 func (h Held) predictErasure() PodExit {
 	isPVTerminating := h.PV.DeletionTimestamp != nil
 	switch {
-	// In the first two cases, even Retain doesn't protect the data.
-	case MayBeCollected(h.PV, h.DriverPods):
-		return mustBeCopied(CollectorWarning)
-	case IsStandIn(h.PV):
-		return mustBeCopied(StandInWarning)
+	case MayBeCollected(h.PV, h.DriverPods), IsStandIn(h.PV):
+		// Even Retain doesn't protect the data.
+		return mustBeCopied(cmp.Or(RepairHazard(h.PV, h.DriverPods), StandInWarning))
 
 	case h.retains() && isPVTerminating:
 		return neverErased("the PersistentVolume is removed too, and the data stays only in the storage system")

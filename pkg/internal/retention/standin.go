@@ -9,8 +9,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// StandInWarning is what all commands say about a PersistentVolume for which IsStandIn is true. It
-// has no final period.
+// AnnHostPV marks a PersistentVolume that vcluster has copied from the host cluster, which it does
+// with the setting sync.toHost.persistentVolumes.
+const AnnHostPV = "vcluster.loft.sh/host-pv"
+
+// HostPVWarning is the RepairHazard of a deleted PersistentVolume with AnnHostPV.
+const HostPVWarning = "vcluster can delete the host's PersistentVolume if this deleted copy gets Retain or is recreated. " +
+	"Copy the files before any pod that uses them stops, or have Retain set on the real PersistentVolume in the host"
+
+// StandInWarning is what all commands say about a PersistentVolume for which IsStandIn is true,
+// unless it has a RepairHazard. It has no final period.
 const StandInWarning = "It only stands for a volume of the host cluster, as in vcluster, k3k or Liqo, " +
 	"so nothing here protects the data. " +
 	"Copy the files before any pod that uses them stops, or have Retain set on the real PersistentVolume in the host. " +
@@ -28,8 +36,21 @@ func IsStandIn(pv *corev1.PersistentVolume) bool {
 		k3kDriver      = "pseudopv"
 		liqoPath       = "liqo-placeholder"
 	)
+	if isDeletedCopyOfHostPV(pv) {
+		return true
+	}
 	if flex := pv.Spec.FlexVolume; flex != nil {
 		return flex.Driver == vclusterDriver || flex.Driver == k3kDriver
 	}
 	return pv.Spec.HostPath != nil && strings.HasSuffix(pv.Spec.HostPath.Path, liqoPath)
+}
+
+// IsCopyOfHostPV reports whether vcluster syncs the PersistentVolume with one of the host cluster.
+// Its reclaim policy then reaches the host, but its claimRef doesn't.
+func IsCopyOfHostPV(pv *corev1.PersistentVolume) bool { return pv.Annotations[AnnHostPV] != "" }
+
+// isDeletedCopyOfHostPV reports whether a change of the PersistentVolume makes vcluster pass on the
+// deletion to the host instead of that change.
+func isDeletedCopyOfHostPV(pv *corev1.PersistentVolume) bool {
+	return pv.DeletionTimestamp != nil && IsCopyOfHostPV(pv)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -24,6 +25,18 @@ import (
 func (r *rescue) terminatingNamespaceCause(p plan) string {
 	if r.namespaces[p.target.Namespace].isMissing {
 		return "its namespace is Terminating, so no new PVC can be created there"
+	}
+	return ""
+}
+
+// claimRefStaysVirtual is why no restart works for a PV that vcluster has copied from the host.
+const claimRefStaysVirtual = "vcluster passes no claimRef to the host cluster, so a new PVC might not get the volume"
+
+// hostVolumeCause refuses if the reservation wouldn't reach the real PV. A manual restart and
+// --as-claim depend on the claimRef too, so it advises neither.
+func (r *rescue) hostVolumeCause(p plan) string {
+	if retention.IsCopyOfHostPV(p.pv) {
+		return claimRefStaysVirtual + ". Keep the pods running, and ask an administrator of the host to bind the volume there"
 	}
 	return ""
 }

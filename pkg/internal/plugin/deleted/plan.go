@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -137,7 +138,11 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 func (p plan) checkRestartable(now time.Time) error {
 	awaitsClaim := p.situation == claimGone || p.situation == claimPending || p.situation == claimBinding
 	wasReservedEarlier := !p.needsWrite && p.ongoingRestart() == nil
+	isCopyOfHostPV := p.volume != nil && retention.IsCopyOfHostPV(p.pv)
 	switch {
+	case isCopyOfHostPV && p.ongoingRestart() == nil:
+		// A restart that has begun may still have to create its claim.
+		return errors.New(claimRefStaysVirtual + ". Run undelete without --restart for the next steps")
 	case p.situation == claimScaledDown:
 		return fmt.Errorf("%w. Run undelete without --restart for the next steps", errScaledDown)
 	case p.situation == volumeTerminating:

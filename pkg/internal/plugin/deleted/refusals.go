@@ -68,6 +68,7 @@ var hazards = []rule{
 // advise a manual restart come after all rules that would make a manual restart harmful.
 var obstacles = []rule{
 	{cause: (*rescue).terminatingNamespaceCause, resolution: reserveForRedeployment},
+	{cause: (*rescue).hostVolumeCause, resolution: statedInCause},
 	{cause: (*rescue).doubtfulDataCause, resolution: useOwnClaim},
 	{cause: (*rescue).volumeSwitchCause, resolution: useOwnClaim},
 	{cause: (*rescue).unreadableObjectCause, resolution: retryLater},

@@ -145,8 +145,8 @@ func (v *volume) repairHazard() string { return retention.RepairHazard(v.pv, v.d
 // no final period.
 func (v *volume) copyWarning() string {
 	subject := "PersistentVolume " + v.pv.Name + " of PVC " + v.claimKey.String()
-	if v.isVirtual() {
-		return subject + " cannot be rescued. " + retention.StandInWarning
+	if hazard := v.repairHazard(); hazard != "" {
+		return subject + " is being deleted. " + hazard
 	}
-	return subject + " is being deleted. " + v.repairHazard()
+	return subject + " cannot be rescued. " + retention.StandInWarning
 }

@@ -182,7 +182,7 @@ func (c *Cluster) isNeverAttached(pv *corev1.PersistentVolume) bool {
 // deletedInUseWarnings returns the warnings about the PersistentVolumes in the scope that were
 // deleted while in use. Somebody may have deleted all of them at once, so they share one command.
 func (c *Cluster) deletedInUseWarnings(s scope) []string {
-	var recreatable, stillWorking []string
+	var recreatable, stillWorking, hostCopies []string
 	for _, pv := range c.PVs {
 		if !IsDeletedInUse(pv) {
 			continue
@@ -197,6 +197,9 @@ func (c *Cluster) deletedInUseWarnings(s scope) []string {
 		case repair == saveManifest && c.KeepsWorking(pv):
 			// Such a volume doesn't count as stuck, so nothing else would show it.
 			stillWorking = append(stillWorking, pv.Name)
+		case retention.IsCopyOfHostPV(pv) && locate.VolumeDriver(pv) == locate.NoDriver:
+			// Only the volumes of CSI drivers count as stuck, so nothing else would show this one either.
+			hostCopies = append(hostCopies, pv.Name)
 		}
 	}
 
@@ -209,6 +212,10 @@ func (c *Cluster) deletedInUseWarnings(s scope) []string {
 			"PersistentVolume %s was deleted while its PVC exists. "+
 				"Pods keep working, but %s. For the next step, run %s",
 			Enumerate(stillWorking, ", "), retainIsNotEnough, hint.Plugin("explain pv/%s", slices.Min(stillWorking))))
+	}
+	if len(hostCopies) > 0 {
+		warnings = append(warnings, fmt.Sprintf("PersistentVolume %s was deleted while its PVC exists. %s",
+			Enumerate(hostCopies, ", "), retention.HostPVWarning))
 	}
 	return warnings
 }
