@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -310,4 +311,25 @@ func TestAdviceForAStatefulSet(t *testing.T) {
 		v.followName()
 		v.wantAllData()
 	})
+}
+
+func TestUndeleteAfterRetainOnAStuckDeletion(t *testing.T) {
+	t.Parallel()
+	in := newIncident(t)
+	in.deleteData()
+	// The sidecar marks a deletion only if the volume has had a delay, or its class rebinds.
+	repairDriver := in.Driver.Add(memdriver.Rule{Method: "DeleteVolume", Key: in.data.pv.Spec.CSI.VolumeHandle, Code: codes.Internal})
+	in.setDeleteDelay(in.class, "1s")
+	in.awaitPVEvent(in.data.pv.Name, corev1.EventTypeWarning, "")
+	in.setReclaimPolicy(in.data.pv.Name, corev1.PersistentVolumeReclaimRetain)
+	in.operator.passBy()
+	repairDriver()
+	const undelete = "undelete data"
+	in.wantAnswer(in.Cluster.Kubeconfig(), undelete, 1, "remove that annotation")
+
+	in.wantIntact(in.data)
+	in.run("kubectl annotate pv VOLUME " + wellknown.AnnDeletionBegun + "-")
+	in.operator.passBy() // The change ends the backoff, so another attempt would have erased the volume by now.
+	in.wantAnswer(in.Cluster.Kubeconfig(), undelete, 0, "the data is safe")
+	in.wantDataAfterDeploy()
 }

@@ -273,3 +273,22 @@ func TestRecreationSucceedsWithoutTheManagedFields(t *testing.T) {
 		t.Errorf("want a warning and a recreated PersistentVolume in:\n%s", output)
 	}
 }
+
+func TestWayOutOfAStuckDeletion(t *testing.T) {
+	t.Parallel()
+	marked := onVolume(wellknown.AnnDeletionBegun, "gone")
+	s := simulate(t, marked, retained)
+	s.want("data", "exit 1 refused", "remove that annotation from the PersistentVolume, and run undelete again")
+
+	edit(s, s.pv("v"), func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeletionBegun) })()
+	s.want("data", "exit 0 reserved", "the data is safe")
+}
+
+// The sidecar would go on calling the driver, so the volume could be erased right after the user's check.
+func TestMarkMustStayWithoutRetain(t *testing.T) {
+	t.Parallel()
+	_, output := simulate(t, onVolume(wellknown.AnnDeletionBegun, "gone")).undelete("data")
+	if strings.Contains(output, "remove") {
+		t.Errorf("it advises removing the mark:\n%s", output)
+	}
+}

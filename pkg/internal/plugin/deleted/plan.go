@@ -58,6 +58,10 @@ var (
 const (
 	nothingLeftToDo    = "Only the storage system or a backup can still have it"
 	saveWithoutRestart = "Keep the pods running, and run undelete without --restart to save it"
+	// ifDeletionFailed has no command to paste, because the checks must come first.
+	ifDeletionFailed = "Retain prevents further attempts, but stops none that is running. " +
+		"If the driver has ended its last attempt, and the storage system shows that the volume is intact, " +
+		"remove that annotation from the PersistentVolume, and run undelete again"
 )
 
 // decide returns what to do for the request, or why it is refused. Even after a refusal, the plan
@@ -165,8 +169,13 @@ func (s *snapshot) checkVolume(p plan) error {
 		return errors.New("the PersistentVolume is being deleted, which cannot be undone, so its data may be gone. " +
 			nothingLeftToDo)
 	case p.deletionBegun():
+		nextStep := nothingLeftToDo
+		if guard.Retains(p.pv) {
+			// Without Retain, the next attempt could erase the volume right after the user's check.
+			nextStep = ifDeletionFailed
+		}
 		return fmt.Errorf("its deletion has begun (annotation %s), so its data may be gone. %s",
-			wellknown.AnnDeletionBegun, nothingLeftToDo)
+			wellknown.AnnDeletionBegun, nextStep)
 	}
 	return nil
 }
