@@ -84,7 +84,9 @@ func FaultOf(pod *corev1.Pod, container, socket string) Fault {
 // message. The driver's message is never quoted like this, because its log may contain secrets.
 func sidecarDownFault(pod *corev1.Pod, status corev1.ContainerStatus) Fault {
 	fault := notRunningFault(SidecarDown, pod, status)
-	if termination := lastTermination(status); termination != nil && termination.Message != "" {
+
+	// A killed process leaves no message, so the kubelet substitutes whatever it logged last.
+	if termination := lastTermination(status); termination != nil && termination.Message != "" && !wasKilled(termination) {
 		lines := strings.Split(strings.TrimSpace(termination.Message), "\n")
 		fault.Cause += ": " + lines[len(lines)-1]
 	}
@@ -150,7 +152,63 @@ func notRunningFault(kind FaultKind, pod *corev1.Pod, status corev1.ContainerSta
 
 	summary := cmp.Or(strings.Join(details, ", "), "not started")
 	fault.Cause = fmt.Sprintf("container %s of pod %s is not running (%s)", status.Name, pod.Name, summary)
+	if kill := describeKill(pod, status); kill != "" {
+		fault.Cause += ": it " + kill
+	}
 	return fault
+}
+
+// timeToRecover is how long a container must run before the kubelet forgets its earlier crashes.
+const timeToRecover = 10 * time.Minute
+
+// RecentKill says how the previous run of a running container was killed. It returns "" if that run
+// ended in another way, or so long ago that it doesn't explain the container's present state.
+func RecentKill(pod *corev1.Pod, container string, now time.Time) string {
+	status := containerStatus(pod, container)
+	hasJustRestarted := status.State.Running != nil && now.Sub(Started(pod, container)) < timeToRecover
+	if kill := describeKill(pod, status); kill != "" && hasJustRestarted {
+		return "its previous run " + kill
+	}
+	return ""
+}
+
+// describeKill says, in a clause without a subject, how the container's latest finished run was
+// killed. It returns "" unless a lack of memory may be the reason.
+func describeKill(pod *corev1.Pod, status corev1.ContainerStatus) string {
+	switch termination := lastTermination(status); {
+	case termination == nil || !wasKilled(termination):
+		return ""
+	case termination.Reason == reasonOOMKilled:
+		// The node may have run out of memory, so this doesn't claim that the limit was reached.
+		return "was OOMKilled, and " + describeMemoryLimit(pod, status.Name)
+	case termination.Reason == "Error":
+		return "was killed, for example after a failed liveness probe or for lack of memory, and " +
+			describeMemoryLimit(pod, status.Name)
+	}
+	return "" // The kubelet also uses the exit code for a container that it has lost track of.
+}
+
+const reasonOOMKilled = "OOMKilled"
+
+// wasKilled reports whether a run of a container was ended by SIGKILL.
+func wasKilled(termination *corev1.ContainerStateTerminated) bool {
+	const exitCodeOfSIGKILL = 137
+	return termination.ExitCode == exitCodeOfSIGKILL || termination.Reason == reasonOOMKilled
+}
+
+// describeMemoryLimit names the limit in the pod, which a LimitRange or an autoscaler can have made
+// different from that in the workload's template.
+func describeMemoryLimit(pod *corev1.Pod, name string) string {
+	container, err := Container(&pod.Spec, name)
+	switch {
+	case err != nil:
+		return "its memory limit is unknown"
+	case !container.Resources.Limits.Memory().IsZero():
+		return "its memory limit is " + container.Resources.Limits.Memory().String()
+	case pod.Spec.Resources != nil && !pod.Spec.Resources.Limits.Memory().IsZero():
+		return "its pod's memory limit is " + pod.Spec.Resources.Limits.Memory().String()
+	}
+	return "it has no memory limit"
 }
 
 // HasEnded reports whether no container of the pod will run again.

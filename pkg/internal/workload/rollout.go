@@ -87,7 +87,12 @@ func newestPodFailure(pods []*corev1.Pod, container string, now time.Time) strin
 	if now.Sub(pod.CreationTimestamp.Time) < timeToStart {
 		return ""
 	}
-	return FaultOf(pod, container, "").Cause
+
+	fault := FaultOf(pod, container, "")
+	if kill := RecentKill(pod, fault.Container, now); kill != "" {
+		return fault.Cause + "; " + kill
+	}
+	return fault.Cause
 }
 
 // imageOf returns the image of the pod's container with that name, or "" if there is none.

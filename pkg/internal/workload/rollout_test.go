@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
 )
 
 func TestRollout(t *testing.T) {
@@ -64,6 +65,30 @@ func TestRollout(t *testing.T) {
 		got := w.Rollout(tc.pods, "sidecar", now)
 		if got.Stalled != tc.stalled || (got.Cause == "") != (tc.cause == "") || !strings.Contains(got.Cause, tc.cause) {
 			t.Errorf("%s: %+v, want stalled %t with %q", name, got, tc.stalled, tc.cause)
+		}
+	}
+}
+
+func TestStalledRolloutNamesTheMemoryLimit(t *testing.T) {
+	t.Parallel()
+	const killed = `name: c, lastState: {terminated: {reason: OOMKilled, exitCode: 137}}, `
+	now := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	for state, want := range map[string]bool{
+		`waiting: {reason: CrashLoopBackOff}`:          true,
+		`running: {startedAt: "2030-01-01T11:59:00Z"}`: true,
+		`running: {startedAt: "2030-01-01T11:00:00Z"}`: false,
+	} {
+		var pod corev1.Pod
+		manifest := `{spec: {containers: [{name: c, image: new, resources: {limits: {memory: 64Mi}}}]},
+			status: {containerStatuses: [{` + killed + `state: {` + state + `}}]}}`
+		if err := yaml.UnmarshalStrict([]byte(manifest), &pod); err != nil {
+			t.Fatal(err)
+		}
+		oldPod := &corev1.Pod{}
+
+		cause := Of(&pod).Rollout([]*corev1.Pod{oldPod, &pod}, "c", now).Cause
+		if strings.Contains(cause, "its memory limit is 64Mi") != want {
+			t.Errorf("%s: %q", state, cause)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
@@ -121,6 +122,117 @@ func TestHealth(t *testing.T) {
 		h := inv.Health(tc.driver, inv.Leadership(tc.driver, nil, now), tc.node, now)
 		if got := string(h.State) + " " + h.Reason + " " + h.Cause; !strings.HasPrefix(got, tc.want) || strings.Contains(got, "delete") {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
+// The kubelet's statuses are imitated.
+func TestHealthOfAKilledSidecar(t *testing.T) {
+	t.Parallel()
+	const (
+		container = "container csi-provisioner of pod a-5d8f7c6b9d-x2x7q"
+		waiting   = "the sidecar is down: " + container + " is not running (CrashLoopBackOff, "
+		unready   = container + " is running but not ready"
+		leadsNot  = "pod a-5d8f7c6b9d-x2x7q is running, but nobody holds the leader lease: "
+		limit     = "its memory limit is 64Mi"
+		oomKilled = "was OOMKilled, and " + limit
+		killed    = "was killed, for example after a failed liveness probe or for lack of memory, and " + limit
+		guess     = "the sidecar probably lacks RBAC permissions, or cannot open the socket: the driver is running, and "
+	)
+	outOfMemory := corev1.ContainerStateTerminated{Reason: "OOMKilled", ExitCode: 137, Message: "a log line"}
+	signaled := corev1.ContainerStateTerminated{Reason: "Error", ExitCode: 137, Message: "a log line"}
+	failed := corev1.ContainerStateTerminated{Reason: "Error", ExitCode: 1, Message: "a log line"}
+	memory := corev1.ResourceRequirements{Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}}
+
+	for name, tc := range map[string]struct {
+		previous corev1.ContainerStateTerminated
+		// runsFor is zero for a container that waits for its restart.
+		runsFor time.Duration
+		ready   bool
+		change  func(*corev1.PodSpec)
+		want    string
+	}{
+		"out of memory": {
+			previous: outOfMemory,
+			want:     "down SidecarDown " + waiting + "OOMKilled exit code 137): it " + oomKilled,
+		},
+		"without a limit": {
+			previous: outOfMemory,
+			change:   func(spec *corev1.PodSpec) { spec.Containers[0].Resources.Limits = nil },
+			want:     "down SidecarDown " + waiting + "OOMKilled exit code 137): it was OOMKilled, and it has no memory limit",
+		},
+		"with a limit for the pod": {
+			previous: outOfMemory,
+			change: func(spec *corev1.PodSpec) {
+				spec.Containers[0].Resources.Limits = nil
+				spec.Resources = &memory
+			},
+			want: "down SidecarDown " + waiting + "OOMKilled exit code 137): it was OOMKilled, and its pod's memory limit is 64Mi",
+		},
+		"only the exit code": {
+			previous: signaled,
+			want:     "down SidecarDown " + waiting + "exit code 137): it " + killed,
+		},
+		"a container that the kubelet has lost": {
+			previous: corev1.ContainerStateTerminated{Reason: "ContainerStatusUnknown", ExitCode: 137, Message: "a log line"},
+			want:     "down SidecarDown " + waiting + "ContainerStatusUnknown exit code 137)",
+		},
+		"an error of its own": {
+			previous: failed,
+			want:     "down SidecarDown " + waiting + "exit code 1): a log line",
+		},
+		"between two kills": {
+			previous: outOfMemory,
+			runsFor:  time.Second,
+			want:     "down SidecarDown the sidecar has restarted: " + unready + "; its previous run " + oomKilled,
+		},
+		"between two kills, with only the exit code": {
+			previous: signaled,
+			runsFor:  time.Second,
+			want:     "down SidecarDown the sidecar has restarted: " + unready + "; its previous run " + killed,
+		},
+		"between two kills, without a readiness probe": {
+			previous: outOfMemory,
+			runsFor:  2 * time.Minute,
+			ready:    true,
+			want:     "down NoLeader " + leadsNot + "its previous run " + oomKilled + "; read its log",
+		},
+		"right after a kill, without a readiness probe": {
+			previous: outOfMemory,
+			runsFor:  time.Second,
+			ready:    true,
+			want: "unknown  pod a-5d8f7c6b9d-x2x7q has just started, and does not hold the leader lease yet; " +
+				"its previous run " + oomKilled,
+		},
+		"long after a kill": {
+			previous: outOfMemory,
+			runsFor:  time.Hour,
+			want:     "down MissingRights " + guess + unready,
+		},
+		"right after an error of its own": {
+			previous: failed,
+			runsFor:  time.Second,
+			want:     "down MissingRights " + guess + unready,
+		},
+	} {
+		d := running("a")
+		pod := d.Pods[0]
+		pod.Spec.Containers[0].Resources = memory
+		if tc.change != nil {
+			tc.change(&pod.Spec)
+		}
+
+		status := &pod.Status.ContainerStatuses[0]
+		status.Ready = tc.ready
+		status.LastTerminationState.Terminated = &tc.previous
+		status.State.Running.StartedAt.Time = now.Add(-tc.runsFor)
+		if tc.runsFor == 0 {
+			status.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}
+		}
+
+		h := d.Health(Leadership{Err: errNoLeases}, "", now)
+		if got := string(h.State) + " " + h.Reason + " " + h.Cause; got != tc.want {
+			t.Errorf("%s:\n got %q\nwant %q", name, got, tc.want)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func (d *Deployed) Health(leadership Leadership, node string, now time.Time) Hea
 
 	var ofLeaders []Health
 	for _, pod := range d.Leaders(leadership) {
-		ofLeaders = append(ofLeaders, d.leaderHealth(pod))
+		ofLeaders = append(ofLeaders, d.leaderHealth(pod, now))
 	}
 	if len(ofLeaders) > 0 {
 		return healthiest(ofLeaders)
@@ -80,9 +80,9 @@ func (d *Deployed) noPodHealth(node string) Health {
 
 // leaderHealth returns the state of the pod that holds a Lease. Holding a Lease proves more than a
 // readiness probe does, so only a stopped container or a missing permission makes the pod Down.
-func (d *Deployed) leaderHealth(pod *corev1.Pod) Health {
+func (d *Deployed) leaderHealth(pod *corev1.Pod, now time.Time) Health {
 	fault := d.Fault(pod)
-	health, faulty := d.faultHealth(pod, fault)
+	health, faulty := d.faultHealth(pod, fault, now)
 
 	hasStoppedContainer := fault.Kind == workload.DriverDown || fault.Kind == workload.SidecarDown
 	switch {
@@ -100,7 +100,7 @@ func (d *Deployed) leaderHealth(pod *corev1.Pod) Health {
 // nonLeaderHealth returns the state of a pod that holds no Lease, or none that can be seen.
 func (d *Deployed) nonLeaderHealth(pod *corev1.Pod, leadership Leadership, now time.Time) Health {
 	fault := d.Fault(pod)
-	if health, faulty := d.faultHealth(pod, fault); faulty {
+	if health, faulty := d.faultHealth(pod, fault, now); faulty {
 		return health
 	}
 
@@ -141,12 +141,18 @@ func (d *Deployed) healthWithoutElection(pod *corev1.Pod, fault workload.Fault) 
 
 // notLeadingHealth returns the state of a ready pod that does not lead, although nobody else does.
 func (d *Deployed) notLeadingHealth(pod *corev1.Pod, leadership Leadership, now time.Time) Health {
+	kill := workload.RecentKill(pod, d.Container.Name, now)
+
 	// A new pod needs some time to acquire the Lease. That is no excuse for a pod that has held the
 	// Lease and has let it expire.
 	hasJustStarted := now.Sub(workload.Started(pod, d.Container.Name)) < timeToLead
 	hasLetLeaseExpire := leadership.lease != nil && workload.Holds(pod, holderOf(leadership.lease))
 	if hasJustStarted && !hasLetLeaseExpire {
-		return unproven("pod %s has just started, and does not hold the leader lease yet", pod.Name)
+		health := unproven("pod %s has just started, and does not hold the leader lease yet", pod.Name)
+		if kill != "" {
+			health.Cause += "; " + kill
+		}
+		return health
 	}
 
 	likelyCause := "it probably lacks RBAC permissions, or cannot open the driver's socket"
@@ -154,7 +160,7 @@ func (d *Deployed) notLeadingHealth(pod *corev1.Pod, leadership Leadership, now 
 		likelyCause = "it is probably waiting for the driver's socket or for a cache"
 	}
 	health := down(ReasonNoLeader, "pod %s is running, but nobody holds the leader lease: %s; read its log",
-		pod.Name, likelyCause)
+		pod.Name, cmp.Or(kill, likelyCause))
 	health.Kubectl = commandForFault(pod, workload.Fault{Container: d.Container.Name})
 	return health
 }
@@ -166,7 +172,9 @@ func (d *Deployed) lacksBasicPermissions() bool {
 
 // faultHealth returns the state of a pod that has a fault or lacks the basic permissions. faulty is
 // false if neither is known to be the case.
-func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (health Health, faulty bool) {
+func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault, now time.Time) (health Health, faulty bool) {
+	kill := workload.RecentKill(pod, d.Container.Name, now)
+
 	// The first case that applies is reported, so the order is that of their priority.
 	switch {
 	case fault.Kind == workload.DriverDown:
@@ -180,6 +188,8 @@ func (d *Deployed) faultHealth(pod *corev1.Pod, fault workload.Fault) (health He
 	case fault.Kind == workload.SidecarDown:
 		health = down(ReasonSidecarDown, "the sidecar is down: %s", fault.Cause)
 		health.Detail = fault.Cause
+	case fault.Kind == workload.SidecarUnready && kill != "":
+		health = down(ReasonSidecarDown, "the sidecar has restarted: %s; %s", fault.Cause, kill)
 	case fault.Kind == workload.SidecarUnready && d.Rights == nil:
 		health = down(ReasonNoRights, "the sidecar probably lacks RBAC permissions, or cannot open the socket: "+
 			"the driver is running, and %s", fault.Cause)
