@@ -135,7 +135,7 @@ func isOfRetriedObject(event *corev1.Event) bool {
 	case "PersistentVolumeClaim", "PersistentVolume":
 		return true
 	case "Lease":
-		return slices.Contains(errorReasons, event.Reason) && !isReportOnLease(event)
+		return slices.Contains(errorReasons, event.Reason) && !isIrreplaceableReport(event)
 	}
 	return false
 }

@@ -345,3 +345,30 @@ func TestReusedLeaseKeepsEveryReport(t *testing.T) {
 		}
 	})
 }
+
+func TestPodKeepsEveryReportOfAnOperation(t *testing.T) {
+	t.Parallel()
+	const volumes = 30
+	for name, tc := range map[string]struct {
+		reason, format string
+		want           int
+	}{
+		"reports of operations": {"ProvisioningFailed", notice.Report{Reason: "unrecorded", Volume: "pvc-%d", Driver: "d"}.String(), volumes},
+		"reports of PVs":        {"VolumeKept", notice.Report{Reason: "kept", Volume: "pvc-%d", Driver: "d"}.String(), 10},
+		"other events":          {"ProvisioningFailed", "failure %d", 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEventStore(t, nil, func(t *testing.T, s *eventStore) {
+				pod := &corev1.ObjectReference{Kind: "Pod", Namespace: "ns", Name: "sidecar"}
+				for i := range volumes {
+					s.recorder.Eventf(pod, corev1.EventTypeWarning, tc.reason, tc.format, i)
+				}
+				s.writesDuring(time.Second)
+
+				if got := len(s.unexpired()["sidecar"]); got != tc.want {
+					t.Errorf("got %d events, want %d", got, tc.want)
+				}
+			})
+		})
+	}
+}

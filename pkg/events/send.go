@@ -73,7 +73,7 @@ func hashed(key string) string {
 
 // write sends the event, unless the spam filter drops it because its object has too many.
 func (s sender) write(ctx context.Context, p *pending) error {
-	if p.event.Reason == reasonSucceeded || isReportOnLease(p.event) {
+	if p.event.Reason == reasonSucceeded || isIrreplaceableReport(p.event) {
 		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
 		return err
 	}
@@ -90,10 +90,13 @@ func (s sender) write(ctx context.Context, p *pending) error {
 	return err
 }
 
-// isReportOnLease reports whether the event must be neither combined nor taken for spam. A Lease serves
-// one operation after another, whose failures and reports would otherwise replace this report.
-func isReportOnLease(event *corev1.Event) bool {
-	if event.InvolvedObject.Kind != "Lease" {
+// isIrreplaceableReport reports whether the event must be neither combined nor taken for spam. If a
+// PVC is deleted with its namespace, the only event of its report is on a Lease or on the sidecar's
+// pod, where the events of other operations would replace it.
+func isIrreplaceableReport(event *corev1.Event) bool {
+	// The pod also gets a copy of the reports on PersistentVolumes, of which there can be thousands.
+	isOfOperationOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
+	if event.InvolvedObject.Kind != "Lease" && !isOfOperationOnPod {
 		return false
 	}
 	_, isReport := notice.ParseReport(event.Message)
