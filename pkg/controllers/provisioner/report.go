@@ -14,14 +14,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // report tells the administrator to look for the volume of an operation.
 func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
 	v := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
 	r.Event.Message = withNode(r.Event.Message, c.node)
-	event := c.logReport(volumeLogger(ctx, v.name, p.handle), r, v, r.Plan.SelectedNode)
+	message := c.logReport(volumeLogger(ctx, v.name, p.handle), r, v, r.Plan.SelectedNode)
+	event := r.Event
+	event.Message = message.WithClaim(r.Plan.Claim.Namespace, r.Plan.Claim.Name).String()
 
 	lease := c.operations.LeaseOf(p.uid)
 	if lease != nil && mayRejectEvents(p.cached) {
@@ -46,7 +47,13 @@ func (c *Controller) ReportPV(
 		v.node = c.node
 	}
 	event.Message = withNode(event.Message, node)
-	event = c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, v, "")
+	message := c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, v, "")
+
+	// A claimRef without a UID only reserves the volume, for a PVC that may never have had it.
+	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
+		message = message.WithClaim(claim.Namespace, claim.Name)
+	}
+	event.Message = message.String()
 
 	c.events.Record(pv, event)
 	// The PV is about to vanish, and kubectl describe with it. But a driver that needs no Secret can
@@ -57,7 +64,7 @@ func (c *Controller) ReportPV(
 }
 
 func (c *Controller) recordReport(object runtime.Object, event provisioning.Event) {
-	c.leaseEvents.Event(object, event.Type, event.Reason, text.Cut(event.Message, text.MaxEventBytes))
+	c.leaseEvents.Event(object, event.Type, event.Reason, event.Message)
 }
 
 // recordEvent records an event on the claim. The failure of an operation whose claim is deleted goes
@@ -105,13 +112,12 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 	return nodelocal.ProvisionedOn(pv, c.settings.Driver)
 }
 
-// logReport logs and counts a report, and returns the event that the caller must record.
-func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, v reportedVolume, selectedNode string) provisioning.Event {
+// logReport logs and counts a report, and returns the message of the event that the caller must record.
+func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, v reportedVolume, selectedNode string) notice.Report {
 	logger.Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
 		"driver", c.settings.Driver, "volume", v.name, "class", v.class, "node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
 	c.metrics.latestReports.add(r.Reason, v)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
 
-	r.Event.Message = notice.Report{Reason: string(r.Reason), Volume: v.name, Driver: c.settings.Driver, Text: r.Event.Message}.String()
-	return r.Event
+	return notice.Report{Reason: string(r.Reason), Volume: v.name, Driver: c.settings.Driver, Text: r.Event.Message}
 }

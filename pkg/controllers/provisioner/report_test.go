@@ -12,7 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -51,18 +53,18 @@ func (w *world) expectNamedReports(want ...map[string]string) {
 }
 
 // expectEventsOn counts the events that have the text, and are on an object of type T.
-func expectEventsOn[T runtime.Object](w *world, want int, text string) {
+func expectEventsOn[T runtime.Object](w *world, want int, part string) {
 	w.Helper()
 	w.events.mu.Lock()
 	defer w.events.mu.Unlock()
 	got := 0
 	for i, line := range w.events.lines {
-		if _, isOfType := w.events.objects[i].(T); isOfType && strings.Contains(line, text) {
+		if _, isOfType := w.events.objects[i].(T); isOfType && strings.Contains(line, part) {
 			got++
 		}
 	}
 	if got != want {
-		w.Errorf("%d events have %q, want %d: %q", got, text, want, w.events.lines)
+		w.Errorf("%d events have %q, want %d: %q", got, part, want, w.events.lines)
 	}
 }
 
@@ -141,6 +143,79 @@ func TestPodGetsTheReportOfADeletedClaimWithoutALease(t *testing.T) {
 		w.pass(time.Minute)
 
 		expectEventsOn[*corev1.ObjectReference](w, 1, "Report (failed) for "+pvOfC)
+	})
+}
+
+func TestReportOfAnOperationNamesItsClaim(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.failFirstCall(plainClass(), final)
+		w.remove(w.live("c"))
+		w.pass(time.Minute)
+
+		expectEventsOn[*coordinationv1.Lease](w, 1, "Report (failed) for "+pvOfC+" of "+driverName+": This concerns PVC default/c. ")
+	})
+}
+
+// reportPV reports a PersistentVolume, and returns the messages on it and on the sidecar's pod.
+func (w *world) reportPV(name string, claim *corev1.ObjectReference, message string) (onPV, onPod string) {
+	w.c.pod = &corev1.ObjectReference{Kind: "Pod"}
+	pv := fixture.PV(name).ProvisionedBy(driverName).Obj()
+	pv.Spec.ClaimRef = claim
+	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: message}
+	w.c.ReportPV(klog.NewContext(w.Context(), klog.Logger{}), pv, provisioning.ReportKept, event)
+
+	const prefix = "Warning VolumeKept "
+	lines := w.events.having(prefix)
+	return strings.TrimPrefix(lines[len(lines)-2], prefix), strings.TrimPrefix(lines[len(lines)-1], prefix)
+}
+
+func TestReportOfAPVNamesOnlyAClaimThatHadIt(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		for claim, want := range map[*corev1.ObjectReference]string{
+			{Namespace: "shop", Name: "data", UID: "uid"}: "This concerns PVC shop/data. Look",
+			{Namespace: "shop", Name: "reserved"}:         "Look",
+			nil:                                           "Look",
+		} {
+			if got, _ := w.reportPV("pv", claim, "Look"); got != "Report (kept) for pv of "+driverName+": "+want {
+				t.Errorf("with claimRef %v, got %q", claim, got)
+			}
+		}
+	})
+}
+
+func TestClaimInAReportDisplacesNothing(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		const combined = "(combined from similar events): "
+		long := strings.Repeat("x", 63)
+		claim := &corev1.ObjectReference{Namespace: long, Name: long, UID: "uid"}
+		sentence := "This concerns PVC " + long + "/" + long + ". "
+
+		for padding := range text.MaxEventBytes {
+			message := strings.Repeat("y", padding) + ". Run: " + hint.Plugin("explain pv/%s", long)
+			withoutClaim, _ := w.reportPV(long, nil, message)
+			got, _ := w.reportPV(long, claim, message)
+
+			if strings.Replace(got, sentence, "", 1) != withoutClaim {
+				t.Fatalf("with the PVC: %s\nwithout it: %s", got, withoutClaim)
+			}
+			fits := len(combined+"Report (kept) for "+long+" of "+driverName+": "+sentence+message) <= text.MaxEventBytes
+			if strings.Contains(got, sentence) != fits {
+				t.Fatalf("the PVC fits: %t, but the event is: %s", fits, got)
+			}
+		}
+	})
+}
+
+// The recorder shortens a long message, and knows that a command must not be cut.
+func TestReportOnThePodIsNotCutInsideACommand(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		long := strings.Repeat("x", 63)
+		command := hint.Plugin("explain pv/%s", long)
+		message := strings.Repeat("y", 350) + ". Run: " + command + ". " + strings.Repeat("z", text.MaxEventBytes)
+
+		if _, onPod := w.reportPV(long, nil, message); !strings.Contains(onPod, command) {
+			t.Error(onPod)
+		}
 	})
 }
 

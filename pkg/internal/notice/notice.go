@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // combined is what client-go puts before the message if an object has many similar events.
@@ -25,6 +27,17 @@ type Report struct {
 // String returns the message of the report's event.
 func (r Report) String() string {
 	return fmt.Sprintf("Report (%s) for %s of %s: %s", r.Reason, r.Volume, r.Driver, r.Text)
+}
+
+// WithClaim returns the report with the name of its PVC, unless its event would then have to be cut.
+// The advice and its warnings matter more than the name.
+func (r Report) WithClaim(namespace, name string) Report {
+	named := r
+	named.Text = fmt.Sprintf("This concerns PVC %s/%s. %s", namespace, name, r.Text)
+	if len(combined)+len(named.String()) > text.MaxEventBytes {
+		return r
+	}
+	return named
 }
 
 var reportPattern = regexp.MustCompile(`(?s)^Report \((\w+)\) for ([\w.-]+) of ([\w.-]+): (.*)`)

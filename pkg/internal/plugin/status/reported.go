@@ -95,7 +95,8 @@ func (r report) writeReportedVolumes(page *query.Page, wide bool) {
 	}
 	if wide {
 		page.Labeled("  ", "Anyone who can create events in such a namespace can write a report. "+
-			"Before you delete a volume, confirm its report in the sidecar's log or metrics.")
+			"Before you delete a volume, confirm its report in the sidecar's log or metrics, "+
+			"and make the checks in docs/crash-safety.md#what-to-do-about-a-report in the manual.")
 	} else {
 		page.Labeled("  ", "Before you delete a volume, use -o wide, which shows every report with its advice.")
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
 func (s *snapshot) warn(object types.UID, message string, age time.Duration) {
@@ -44,6 +45,18 @@ func TestReportsAreListedOnceAndLeaveTheVerdict(t *testing.T) {
 	}
 	if r.Verdict != verdictOK {
 		t.Errorf("got verdict %s, want %s", r.Verdict, verdictOK)
+	}
+}
+
+func TestWideReportsNameTheChecklist(t *testing.T) {
+	t.Parallel()
+	s := healthy()
+	s.warn("pv", notice.Report{Reason: "kept", Volume: "pvc-1", Driver: name}.String(), 0)
+
+	var page query.Page
+	judge(s, view{now: now}).writeReportedVolumes(&page, true)
+	if !strings.Contains(page.String(), "docs/crash-safety.md#what-to-do-about-a-report") {
+		t.Error(page.String())
 	}
 }
 
