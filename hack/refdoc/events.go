@@ -41,7 +41,7 @@ var meanings = map[string]string{
 	"VolumeNotRebound Warning":      "The PVC [does not get](../delete-delay.md#get-volumes-back-without-a-command) the volume of an earlier PVC of its name.",
 	"VolumeRebound Normal":          "The PVC is bound to the volume of an earlier PVC of its name.",
 	"WaitForEarlierVolume Normal":   "kube-controller-manager has not released or bound that volume for 5 s.",
-	"VolumeUnreachable Warning":     "Pods that use the PVC stay pending until a node joins there, or the PVC is recreated.",
+	"VolumeUnreachable Warning":     "Pods that use the PVC stay pending until a node joins there, or the PVC is recreated. In a class that rebinds, first [exclude the volume](../design/rebinding.md#opting-out), as the event says.",
 	"WaitForDeletion Normal":        "The PVC will get the directory or the handle of an earlier volume, which the driver is still deleting.",
 	"WaitForSourceNode Normal":      "In node deployment, the node that has the source of a clone or restore has not taken the PVC for 10 s.",
 }

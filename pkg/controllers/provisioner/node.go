@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -126,7 +127,13 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 // drivers always put a copy beside its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
 	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !claimstate.IsBoundOrDeleted(p.cached) {
-		c.events.Record(p.cached, provisioning.EventUnreachable(pv, accessible))
+		event := provisioning.EventUnreachable(pv, accessible)
+		if rebind.Offers(c.reader.ServedClass(pv.Spec.StorageClassName), pv) {
+			// This is no marked command, because a long event would lose that, whereas it keeps its last words.
+			event.Message += fmt.Sprintf(". Right before you recreate it, have an administrator annotate PersistentVolume %s "+
+				"with %s=%s, or the PVC can get this volume back", pv.Name, wellknown.AnnRebind, rebind.Never)
+		}
+		c.events.Record(p.cached, event)
 	}
 }
 

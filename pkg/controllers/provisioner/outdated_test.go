@@ -1,6 +1,8 @@
 package provisioner
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +13,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 func TestLostNodeReschedulesOpenOperation(t *testing.T) {
@@ -76,6 +80,41 @@ func TestVolumeOfLostNodeIsCollected(t *testing.T) {
 		}
 		w.reports(provisioning.ReportReplaced, 0)
 	})
+}
+
+func TestUnreachableVolumeMustBeExcludedOnlyIfItsClassRebinds(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("x", 63)
+	step := "annotate PersistentVolume " + long + " with " + wellknown.AnnRebind + "=false"
+	for name, tc := range map[string]struct {
+		rebind string
+		zones  int
+		want   int
+	}{
+		"a class that rebinds":         {rebind: "true", zones: 1, want: 1},
+		"an event that has to be cut":  {rebind: "always", zones: 30, want: 1},
+		"a class that does not rebind": {rebind: "false", zones: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodes := &zones{}
+			inWorld(t, nodes.use, func(_ *testing.T, w *world) {
+				class := fixture.Class(long).Provisioner(driverName).Annotation(wellknown.AnnRebind, tc.rebind).Obj()
+				w.put(class)
+				w.pass(0)
+				nodes.gone.Store(true)
+				plan := &provisioning.Plan{Class: class}
+				p := &pass{
+					cached: fixture.Claim(long).Obj(),
+					state:  provisioning.Creating{Operation: provisioning.Operation{Plan: plan}},
+				}
+
+				w.c.warnIfUnreachable(p, fixture.PV(long).Class(long).Obj(), slices.Repeat(zoneOf(long), tc.zones))
+
+				expectEventsOn[*corev1.PersistentVolumeClaim](w, 1, "which gives up this volume and its data")
+				expectEventsOn[*corev1.PersistentVolumeClaim](w, tc.want, step)
+			})
+		})
+	}
 }
 
 func TestRelabeledNode(t *testing.T) {
