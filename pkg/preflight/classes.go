@@ -151,7 +151,8 @@ func (s Settings) nodeSelectionProblem(class *storagev1.StorageClass, facts Fact
 		return classProblem{
 			checkType: checkTypeClasses,
 			text: "the CSIDriver sets storageCapacity but no capacity is published, " +
-				"so their pods are not scheduled: add --enable-capacity",
+				"so their pods are not scheduled: first repeat this check with --enable-capacity, " +
+				"because the sidecar exits if it lacks what that flag needs, and then add the flag",
 		}
 	case bindsImmediately && s.Node && !s.NodeImmediate:
 		return classProblem{

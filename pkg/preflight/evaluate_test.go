@@ -80,12 +80,16 @@ func TestEvaluate(t *testing.T) {
 		"a misspelled rebind": {func(_ *Settings, f *Facts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "yes", wellknown.AnnDeleteDelay: "1h"}
 		}, Check{"StorageClasses", Failed, `is "yes"`}},
-		"no snapshots":             {func(_ *Settings, f *Facts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
-		"no attributes classes":    {func(s *Settings, f *Facts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
-		"no grants":                {func(_ *Settings, f *Facts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
-		"kinds that are unknown":   {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
-		"no CSIDriver":             {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
-		"capacity for nobody":      {func(_ *Settings, f *Facts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
+		"no snapshots":           {func(_ *Settings, f *Facts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
+		"no attributes classes":  {func(s *Settings, f *Facts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
+		"no grants":              {func(_ *Settings, f *Facts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
+		"kinds that are unknown": {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
+		"no CSIDriver":           {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
+		"capacity for nobody":    {func(_ *Settings, f *Facts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
+		"no capacity for the scheduler": {func(s *Settings, f *Facts) {
+			s.Capacity = false
+			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
+		}, Check{"StorageClasses", Failed, "first repeat this check with --enable-capacity"}},
 		"no nodes":                 {func(s *Settings, f *Facts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "not registered on any node"}},
 		"a leader beside":          {func(s *Settings, f *Facts) { s.LeaderElection = false; f.Lease.Spec.HolderIdentity = &holder }, Check{"LeaderLease", Failed, "old_1 holds Lease ns/d"}},
 		"a lease that is unknown":  {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("no right") }, Check{"LeaderLease", Unknown, "no right"}},

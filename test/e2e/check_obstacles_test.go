@@ -102,7 +102,7 @@ func obstacleCases() map[string]workloadCase {
 					ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
 				})
 			},
-			works: no, crashSafe: yes, says: "add --enable-capacity", fails: findsNoStorage,
+			works: no, crashSafe: yes, says: "first repeat this check with --enable-capacity", fails: findsNoStorage,
 		},
 		"a new port that the driver declares": {
 			pod: samePort, flags: ownPort, process: takePort,

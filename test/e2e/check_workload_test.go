@@ -154,6 +154,10 @@ func workloadCases() map[string]workloadCase {
 		"a variable is missing": {
 			args: []string{"--enable-capacity"}, works: no, crashSafe: yes, says: "variable NAMESPACE", fails: exitsWithError,
 		},
+		"a variable is missing for a flag that is tried out": {
+			flags: " --enable-capacity", process: func(_ *environment, o *sidecar.Options) { o.Args = append(o.Args, "--enable-capacity") },
+			works: no, crashSafe: yes, says: "variable NAMESPACE", fails: exitsWithError,
+		},
 		"a flag of an old release": {
 			args: []string{"--enable-leader-election"}, works: no, crashSafe: preflight.Undecided, says: "use --leader-election",
 			fails: sidecarLogs("unknown flag"),
