@@ -44,7 +44,10 @@ func addOperations(
 			if failure != nil {
 				entry.LastAnswer = failure.Message
 			}
-			hasOrphan = hasOrphan || isOrphaned(op)
+			// The user has already taken the way out of a forgotten operation.
+			if isOrphaned(op) && !record.Forgotten {
+				hasOrphan = true
+			}
 		}
 		report.Operations = append(report.Operations, entry)
 	}

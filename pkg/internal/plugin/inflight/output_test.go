@@ -56,3 +56,17 @@ func TestAnOrphanNamesItsWayOut(t *testing.T) {
 		t.Errorf("the notes are %q", r.Notes)
 	}
 }
+
+func TestAForgottenOrphanNeedsNoWayOut(t *testing.T) {
+	t.Parallel()
+	op := &operations.Operation{VolumeName: "v"}
+	op.Progress.OrphanedSince = time.Now()
+	forgotten := operations.Record{Lease: &coordinationv1.Lease{}, Operation: op, Forgotten: true}
+	client := fakeapi.New()
+
+	var r operationsReport
+	addOperations(t.Context(), &r, &cluster.Clients{Core: client, Caches: client}, []operations.Record{forgotten})
+	if len(r.Notes) > 0 {
+		t.Errorf("the notes are %q", r.Notes)
+	}
+}
