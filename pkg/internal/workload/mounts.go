@@ -29,8 +29,12 @@ func MountsOf(container *corev1.Container, file string) []corev1.VolumeMount {
 func comparablePath(name string) string {
 	// The final slash keeps /csi from being a prefix of /csi-data.
 	withFinalSlash := strings.TrimSuffix(path.Clean(name), "/") + "/"
-	// In most images, /var/run is a link to /run.
-	return strings.TrimPrefix(withFinalSlash, "/var")
+
+	// In most images, /var/run is a link to /run. The longer form is also within a volume at /var.
+	if strings.HasPrefix(withFinalSlash, "/run/") {
+		return "/var" + withFinalSlash
+	}
+	return withFinalSlash
 }
 
 // IsToken reports whether a mount has the token of the service account.
