@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // report tells the administrator to look for the volume of an operation.
@@ -22,7 +23,7 @@ func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report)
 	r.Event.Message = withNode(r.Event.Message, c.node)
 	message := c.logReport(volumeLogger(ctx, v.name, p.handle), r, v, r.Plan.SelectedNode)
 	event := r.Event
-	event.Message = message.WithClaim(r.Plan.Claim.Namespace, r.Plan.Claim.Name).String()
+	event.Message = message.WithClaim(r.Plan.Claim.Namespace, r.Plan.Claim.Name, text.MaxEventBytes).String()
 
 	lease := c.operations.LeaseOf(p.uid)
 	if lease != nil && mayRejectEvents(p.cached) {
@@ -51,7 +52,7 @@ func (c *Controller) ReportPV(
 
 	// A claimRef without a UID only reserves the volume, for a PVC that may never have had it.
 	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
-		message = message.WithClaim(claim.Namespace, claim.Name)
+		message = message.WithClaim(claim.Namespace, claim.Name, text.MaxEventBytes)
 	}
 	event.Message = message.String()
 

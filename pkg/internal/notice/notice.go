@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // combined is what client-go puts before the message if an object has many similar events.
@@ -29,12 +27,12 @@ func (r Report) String() string {
 	return fmt.Sprintf("Report (%s) for %s of %s: %s", r.Reason, r.Volume, r.Driver, r.Text)
 }
 
-// WithClaim returns the report with the name of its PVC, unless its event would then have to be cut.
-// The advice and its warnings matter more than the name.
-func (r Report) WithClaim(namespace, name string) Report {
+// WithClaim returns the report with the name of its PVC, unless the message would then exceed
+// maxBytes. The advice and its warnings matter more than the name.
+func (r Report) WithClaim(namespace, name string, maxBytes int) Report {
 	named := r
 	named.Text = fmt.Sprintf("This concerns PVC %s/%s. %s", namespace, name, r.Text)
-	if len(combined)+len(named.String()) > text.MaxEventBytes {
+	if len(combined)+len(named.String()) > maxBytes {
 		return r
 	}
 	return named
