@@ -176,8 +176,13 @@ func (c Conflict) describe() string {
 		withData = c.Newer
 		empty = c.Older
 	default:
-		return cause + "Both may contain data, and deleting a PVC can erase it. " +
+		cause += "Both may contain data, and deleting a PVC can erase it. " +
 			"Only if one is still empty, delete that PVC and then the pod, and recreate both"
+		if rebind.Offers(c.Older.Class, c.Older.PV) || rebind.Offers(c.Newer.Class, c.Newer.PV) {
+			cause += fmt.Sprintf(". Before that, annotate its PersistentVolume with %s=%s, or the PVC can get it back",
+				wellknown.AnnRebind, rebind.Never)
+		}
+		return cause
 	}
 
 	cause += fmt.Sprintf("Keep PVC %s, which has an earlier volume. "+

@@ -34,17 +34,18 @@ func TestConflicts(t *testing.T) {
 		level      Level
 		want       string
 	}{
-		"the same zone":                 {logs: mount{"zone", "a", "", 100, 101}},
-		"a regional volume":             {logs: mount{"zone", "b a", "", 100, 101}},
-		"a node of the zone":            {logs: mount{"host", "1", "", 100, 101}},
-		"a node that is gone":           {logs: mount{"host", "3", "", 100, 101}},
-		"nodes that cannot be read":     {logs: mount{"host", "2", "", 100, 101}, nodesErr: errors.New("refused")},
-		"another zone":                  {logs: mount{"zone", "b", "", 100, 101}, level: Blocked, want: "If the new PVC logs is still empty"},
-		"a node of another zone":        {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep PVC data"},
-		"a claim that was there before": {logs: mount{"zone", "b", "", 50, 51}, level: Blocked, want: "Both may contain data"},
-		"the same after a repair":       {logs: mount{"zone", "b", "", 50, 51}, repairedAt: 200, level: Blocked, want: "Both may contain data"},
-		"two rebound claims":            {logs: mount{"zone", "b", "", 100, 2}, level: Blocked, want: "Both may contain data"},
-		"a new claim that would rebind": {logs: mount{"zone", "b", "rebinds", 100, 101}, level: Blocked, want: "annotate PersistentVolume logs"},
+		"the same zone":                    {logs: mount{"zone", "a", "", 100, 101}},
+		"a regional volume":                {logs: mount{"zone", "b a", "", 100, 101}},
+		"a node of the zone":               {logs: mount{"host", "1", "", 100, 101}},
+		"a node that is gone":              {logs: mount{"host", "3", "", 100, 101}},
+		"nodes that cannot be read":        {logs: mount{"host", "2", "", 100, 101}, nodesErr: errors.New("refused")},
+		"another zone":                     {logs: mount{"zone", "b", "", 100, 101}, level: Blocked, want: "If the new PVC logs is still empty"},
+		"a node of another zone":           {logs: mount{"host", "2", "", 100, 101}, level: Transient, want: "Keep PVC data"},
+		"a claim that was there before":    {logs: mount{"zone", "b", "", 50, 51}, level: Blocked, want: "Both may contain data"},
+		"the same after a repair":          {logs: mount{"zone", "b", "", 50, 51}, repairedAt: 200, level: Blocked, want: "Both may contain data"},
+		"two rebound claims":               {logs: mount{"zone", "b", "", 100, 2}, level: Blocked, want: "Both may contain data"},
+		"an older claim that would rebind": {logs: mount{"zone", "b", "rebinds", 100, 2}, level: Blocked, want: "annotate its PersistentVolume"},
+		"a new claim that would rebind":    {logs: mount{"zone", "b", "rebinds", 100, 101}, level: Blocked, want: "annotate PersistentVolume logs"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
