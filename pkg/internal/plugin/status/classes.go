@@ -87,7 +87,9 @@ func (d *driver) classReport(class *storagev1.StorageClass) classReport {
 	classRetains := result.Outcome == retention.Retained
 	for _, pv := range d.volumes {
 		hasOtherPolicy := isProvisionedFrom(pv, class) && guard.Retains(pv) != classRetains
-		if hasOtherPolicy && d.showsNamespace(guard.ClaimOf(pv).Namespace) {
+		// The warning for such a class advises Retain, which can erase some deleted volumes.
+		isRetainHarmful := classRetains && retention.RepairHazard(pv, nil) != ""
+		if hasOtherPolicy && !isRetainHarmful && d.showsNamespace(guard.ClaimOf(pv).Namespace) {
 			result.otherPolicyPVs = append(result.otherPolicyPVs, pv.Name)
 		}
 	}

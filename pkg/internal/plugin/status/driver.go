@@ -111,6 +111,7 @@ func (d *driver) report(rollouts reportedRollouts) driverReport {
 		d.podExitWarnings(terminating),
 		delayWarnings,
 		rollouts.warnOnce(d.now, d.SidecarsOf(d.name)...),
+		killWarnings(d.now, d.SidecarsOf(d.name)...),
 	)
 
 	section.Operations = groupByCause(d.explainOperations(), recordsIncomplete, d.now)

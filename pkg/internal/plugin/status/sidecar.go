@@ -85,7 +85,7 @@ func unassignedSidecarReports(
 
 		leadership := sidecar.Leadership(v.now)
 		health := sidecar.Health(leadership, anyNode, v.now)
-		warnings := rollouts.warnOnce(v.now, sidecar)
+		warnings := append(rollouts.warnOnce(v.now, sidecar), killWarnings(v.now, sidecar)...)
 		hasProblem := health.State == locate.Down || len(warnings) > 0
 		if mayServeListedDriver && !hasProblem {
 			// That driver's section already names the sidecar as a possible workload. A second

@@ -4,12 +4,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -104,5 +107,57 @@ func TestAVolumeThatItsDriverCollectsMustBeCopied(t *testing.T) {
 	s.pvs["data"].DeletionTimestamp, s.pvs["data"].Spec.CSI.Driver = &metav1.Time{Time: now}, "io.openebs.csi-mayastor"
 	if got := textOf(judge(s, view{now: now})); !strings.Contains(got, "Copy the files before any pod that uses them stops.") || strings.Contains(got, "undelete") {
 		t.Errorf("want only the advice to copy the files in: %s", got)
+	}
+}
+
+func TestSidecarThatLooksHealthyBetweenTwoKills(t *testing.T) {
+	t.Parallel()
+	const warning = "has restarted: its previous run was OOMKilled, and its memory limit is 64Mi"
+	outOfMemory := corev1.ContainerStateTerminated{Reason: "OOMKilled", ExitCode: 137}
+	for name, tc := range map[string]struct {
+		previous corev1.ContainerStateTerminated
+		runsFor  time.Duration
+		warns    bool
+	}{
+		"a recent kill": {previous: outOfMemory, runsFor: time.Minute, warns: true},
+		"an old kill":   {previous: outOfMemory, runsFor: time.Hour},
+		"a recent exit": {previous: corev1.ContainerStateTerminated{Reason: "Error", ExitCode: 1}, runsFor: time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := healthy()
+			s.deploy()
+			pod := s.Sidecars[0].Pods[0]
+			pod.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("64Mi")}
+			status := &pod.Status.ContainerStatuses[0]
+			status.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(now.Add(-tc.runsFor))}
+			status.LastTerminationState.Terminated = &tc.previous
+
+			got := textOf(judge(s, view{now: now}))
+			if strings.Contains(got, warning) != tc.warns {
+				t.Errorf("want the warning: %t, got: %s", tc.warns, got)
+			}
+			if !strings.HasPrefix(got, "Nothing is stuck") {
+				t.Errorf("the verdict has changed: %s", got)
+			}
+		})
+	}
+}
+
+func TestRetainIsNotAdvisedWhereItErases(t *testing.T) {
+	t.Parallel()
+	const advice = "set Retain on the PV"
+	s := healthy()
+	s.deploy()
+	s.Classes["fast"].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
+	s.bound("data", "fast", corev1.PersistentVolumeReclaimDelete)
+	s.pvs["data"].Annotations[retention.AnnHostPV] = "data"
+	if got := textOf(judge(s, view{now: now})); !strings.Contains(got, advice) {
+		t.Errorf("no advice for a PV that isn't deleted: %s", got)
+	}
+
+	s.pvs["data"].DeletionTimestamp = &metav1.Time{Time: now}
+	if got := textOf(judge(s, view{now: now})); strings.Contains(got, advice) {
+		t.Errorf("advice for a deleted PV that vcluster syncs: %s", got)
 	}
 }

@@ -3,6 +3,7 @@ package status
 // This file describes the workloads, such as Deployments and DaemonSets, that run a sidecar.
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -66,6 +67,23 @@ func (reported reportedRollouts) warnOnce(now time.Time, sidecars ...*locate.Dep
 		if rollout.Stalled && !reported[sidecar.Workload] {
 			warnings = append(warnings, rollout.Cause)
 			reported[sidecar.Workload] = true
+		}
+	}
+	return warnings
+}
+
+// killWarnings returns a warning for each of the sidecars that was recently killed, and looks healthy
+// again. A sidecar that lacks memory only under load does so between any two kills.
+func killWarnings(now time.Time, sidecars ...*locate.Deployed) []string {
+	var warnings []string
+	for _, sidecar := range sidecars {
+		for _, pod := range sidecar.Pods {
+			kill := workload.RecentKill(pod, sidecar.Container.Name, now)
+			if kill != "" && sidecar.Fault(pod).Kind == workload.NoFault {
+				warnings = append(warnings, fmt.Sprintf("container %s of pod %s has restarted: %s",
+					sidecar.Container.Name, pod.Name, kill))
+				break // The pods of a workload have the same limit.
+			}
 		}
 	}
 	return warnings
