@@ -165,6 +165,17 @@ func TestVolumeThatACopyKeeps(t *testing.T) {
 			args:     "pv/pv-data",
 			explains: "no driver .* is installed.*To bind the two",
 		},
+		"a Lost copy": {
+			steps:     steps{released, copied()},
+			args:      "pv/pv-data",
+			explains:  "To bind the two",
+			neverSays: "Retain",
+		},
+		"a Terminating copy": {
+			steps:    steps{released, copied(whileTerminating)},
+			args:     "pv/pv-data",
+			explains: "can be erased even if you bind the two.*kubectl patch pv pv-data .*Retain",
+		},
 	})
 }
 
