@@ -23,6 +23,25 @@ import (
 
 // These tests follow advice through several steps, and check what the user ends up with.
 
+// After a rescue, the log's last line about the PVC's name is that of the volume it had in between.
+func TestManualFindsTheHandleOfARescuedVolume(t *testing.T) {
+	t.Parallel()
+	for _, format := range []string{"text", "json"} {
+		t.Run(format, func(t *testing.T) {
+			t.Parallel()
+			in := newIncident(t, "--logging-format="+format)
+			in.deleteData()
+			interim := in.createAndFill("data", in.class)
+			in.operator.passBy()
+
+			for _, pv := range []*corev1.PersistentVolume{in.data.pv, interim.pv} {
+				handle := in.findHandleAsDocumented(pv.Name)
+				expect(t, handle == pv.Spec.CSI.VolumeHandle, pv.Spec.CSI.VolumeHandle, handle)
+			}
+		})
+	}
+}
+
 func TestUndoScriptRunsAgainAfterAQuota(t *testing.T) {
 	t.Parallel()
 	in := newIncident(t)

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -173,21 +174,40 @@ func (s *environment) awaitPhase(claim string, phase corev1.PersistentVolumeClai
 func (in *incident) writeManifestAsDocumented(otherVolume string) {
 	const page = "troubleshooting.md"
 	fields := strings.Fields(in.ws.Run(in.ws.Command(page, "kubectl get pvc CLAIM")))
-	logged := regexp.MustCompile(`PVC="` + in.Namespace + `/data".* volumeHandle="([^"]+)"`).FindStringSubmatch(in.operator.sidecar.Log())
-	if len(fields) != 3 || logged == nil {
-		in.t.Fatalf("the PVC has %q, and the log %q", fields, logged)
+	if len(fields) != 3 {
+		in.t.Fatalf("the PVC has %q", fields)
 	}
 
 	in.ws.Run(manual.Command(in.t, page, "kubectl get pv OTHER_VOLUME[^`]*>pv.yaml", manual.Values{
 		"VOLUME":          fields[0],
 		"UID":             fields[1],
 		"SIZE":            fields[2],
-		"HANDLE":          logged[1],
+		"HANDLE":          in.findHandleAsDocumented(fields[0]),
 		"OTHER_VOLUME":    otherVolume,
 		"DRIVER":          in.Driver.Name(),
 		"CLAIM":           "data",
 		"CLAIM_NAMESPACE": in.Namespace,
 	}))
+}
+
+var loggedHandle = regexp.MustCompile(`volumeHandle"?[=:]"([^"]+)"`)
+
+// findHandleAsDocumented searches the sidecar's log with the manual's command, which must find only
+// one handle. No kubelet serves the log, so it is read from a file.
+func (in *incident) findHandleAsDocumented(pvName string) string {
+	in.t.Helper()
+	in.ws.Write("sidecar.log", in.operator.sidecar.Log())
+	command := manual.Command(in.t, "troubleshooting.md", `kubectl logs POD .* \| grep`, manual.Values{"VOLUME": pvName})
+	_, search, _ := strings.Cut(command, " | ")
+
+	handles := sets.New[string]()
+	for _, match := range loggedHandle.FindAllStringSubmatch(in.ws.Run("cat sidecar.log | "+search), -1) {
+		handles.Insert(match[1])
+	}
+	if len(handles) != 1 {
+		in.t.Fatalf("the command finds the handles %q", sets.List(handles))
+	}
+	return sets.List(handles)[0]
 }
 
 // In severalVolumes, VOLUME is the empty one.
