@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"regexp"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
+	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
@@ -203,8 +205,9 @@ func (c *copyCase) awaitDeletedClaims() {
 	}
 	if c.original == originalTerminating {
 		c.home.awaitClaimGone("data")
-		c.home.awaitPV(c.data.pv.Name, "is not Bound", func(pv *corev1.PersistentVolume) bool {
-			return pv.Status.Phase != corev1.VolumeBound
+		await.Eventually(c.home.t, "the PV is not Bound, or is gone", func(ctx context.Context) (bool, error) {
+			pv, err := c.home.Client.CoreV1().PersistentVolumes().Get(ctx, c.data.pv.Name, metav1.GetOptions{})
+			return err != nil || pv.Status.Phase != corev1.VolumeBound, sidecar.IgnoreNotFound(err)
 		})
 	}
 }
