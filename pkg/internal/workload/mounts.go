@@ -21,20 +21,24 @@ func SocketMounts(container *corev1.Container, address string) []corev1.VolumeMo
 func MountsOf(container *corev1.Container, file string) []corev1.VolumeMount {
 	filePath := comparablePath(file)
 	return slices.DeleteFunc(slices.Clone(container.VolumeMounts), func(mount corev1.VolumeMount) bool {
-		return !strings.HasPrefix(filePath, comparablePath("/"+mount.MountPath))
+		mountPath := comparablePath("/" + mount.MountPath)
+		// A volume at /var hides the link /var/run, so the paths as they are written count too.
+		return !strings.HasPrefix(filePath, mountPath) && !strings.HasPrefix(followRunLink(filePath), followRunLink(mountPath))
 	})
 }
 
 // comparablePath returns a path in a form in which a directory is a prefix of all that it contains.
 func comparablePath(name string) string {
 	// The final slash keeps /csi from being a prefix of /csi-data.
-	withFinalSlash := strings.TrimSuffix(path.Clean(name), "/") + "/"
+	return strings.TrimSuffix(path.Clean(name), "/") + "/"
+}
 
-	// In most images, /var/run is a link to /run. The longer form is also within a volume at /var.
-	if strings.HasPrefix(withFinalSlash, "/run/") {
-		return "/var" + withFinalSlash
+// followRunLink resolves /var/run in a result of comparablePath. In most images, it is a link to /run.
+func followRunLink(name string) string {
+	if rest, isBehindLink := strings.CutPrefix(name, "/var/run/"); isBehindLink {
+		return "/run/" + rest
 	}
-	return withFinalSlash
+	return name
 }
 
 // IsToken reports whether a mount has the token of the service account.

@@ -21,6 +21,7 @@ func TestMountsOf(t *testing.T) {
 		{"/csi", "/var/csi/socket", false},
 		{"/var/lib/csi", "/lib/csi/socket", false},
 		{"/var", "/csi/socket", false},
+		{"/var", "/run/csi/socket", false},
 		{"/runtime", "/var/runtime/socket", false},
 		// A volume at /var hides the image's link, so that /var/run is in the volume.
 		{"/var", "/var/run/csi/socket", true},
