@@ -73,7 +73,7 @@ func (x *Explainer) claimFacts(ctx context.Context, expl *ClaimExplanation) wait
 			facts.PV = listed
 		}
 	}
-	if waits.IsCopy(claim, facts.PV) {
+	if waits.NeedsOriginal(claim, facts.PV) {
 		facts.Original, facts.OriginalErr = x.findClaim(ctx, guard.ClaimOf(facts.PV))
 	}
 	if waits.ClaimWaits(claim) {

@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -86,7 +87,11 @@ func TestCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 	notReleasedYet := func(s *scene) { s.pv.Status.Phase = corev1.VolumeBound }
 	replaced := func(s *scene) { s.claim.UID = "successor" }
 	namespaceDeleted := func(s *scene) { s.fixedCluster["namespaces"][0].SetDeletionTimestamp(new(hoursAgo(1))) }
-	ofMayastor := func(s *scene) { s.pv.Spec.CSI.Driver = "io.openebs.csi-mayastor" }
+	ofDriver := func(name string) func(*scene) {
+		return func(s *scene) { s.pv.Spec.CSI.Driver = name }
+	}
+	ofMayastor := ofDriver("io.openebs.csi-mayastor")
+	ofCarina := ofDriver("carina.storage.io")
 
 	troubles := map[string]trouble{
 		"the original is gone":             {steps: steps{released, copied()}, explains: "deleting this PVC " + toExplain},
@@ -98,8 +103,12 @@ func TestCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 		"the copy has the old name":        {steps: steps{released, copied(underOldName)}, args: "shop/data", explains: toUndelete},
 		"the copy is Terminating":          {steps: steps{released, copied(whileTerminating)}, explains: toRetain},
 		"both are Terminating":             {steps: steps{originalDeleted, copied(whileTerminating)}, explains: toRetain},
-		"Released in another namespace":    {steps: steps{originalElsewhere, released, copied()}, explains: "another namespace.*" + toExplain},
+		"Released in another namespace":    {steps: steps{originalElsewhere, released, copied()}, explains: "another namespace.*" + toExplain + ".*If it has none.*Retain"},
 		"Terminating in another namespace": {steps: steps{originalElsewhere, originalDeleted, copied()}, explains: "another namespace.*" + toUndelete},
+		"the PV is deleted too":            {steps: steps{released, pvDeleted, copied()}, explains: toExplain},
+		"undelete would refuse the PV":     {steps: steps{released, pvDeleted, copied(underOldName)}, args: "shop/data", explains: toExplain},
+		"Retain would remove the PV":       {steps: steps{released, pvDeleted, copied(whileTerminating)}, explains: "save its manifest.*Then keep the data with kubectl patch"},
+		"Retain would erase the data":      {steps: steps{released, pvDeleted, ofCarina, copied(whileTerminating)}, explains: "can erase the data.*Carina erases"},
 		"Retain would not help":            {steps: steps{originalDeleted, pvDeleted, ofMayastor, copied(whileTerminating)}, explains: toUndelete},
 	}
 	for name, tc := range troubles {
@@ -113,6 +122,9 @@ func TestCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 func TestCopyOfARetainedVolume(t *testing.T) {
 	t.Parallel()
 	const bind = `is allowed to have the data, bind the two with kubectl patch pv pv-data .*"value":"copy"`
+	deletionBegun := func(s *scene) {
+		metav1.SetMetaDataAnnotation(&s.pv.ObjectMeta, wellknown.AnnDeletionBegun, string(s.pv.Spec.ClaimRef.UID))
+	}
 	restored := func(_ *scene, claim *corev1.PersistentVolumeClaim) {
 		claim.Labels = map[string]string{"velero.io/restore-name": "nightly"}
 	}
@@ -121,7 +133,8 @@ func TestCopyOfARetainedVolume(t *testing.T) {
 		"the original is gone":        {steps: steps{released, copied()}, explains: bind},
 		"in another namespace":        {steps: steps{originalElsewhere, released, copied()}, explains: bind},
 		"restored by Velero":          {steps: steps{released, copied(restored)}, explains: "would overwrite the data. If this PVC " + bind},
-		"the PV is Terminating":       {steps: steps{released, pvDeleted, copied()}, explains: "has begun, so its data may be gone"},
+		"the PV is Terminating":       {steps: steps{released, pvDeleted, copied()}, explains: "save its manifest.*get pv pv-data -o yaml"},
+		"its deletion has begun":      {steps: steps{released, deletionBegun, copied()}, explains: "check its files. If this PVC " + bind},
 		"the original is Terminating": {steps: steps{originalDeleted, copied()}, explains: "undelete pv/pv-data"},
 		"the copy has the old name":   {steps: steps{released, copied(underOldName)}, args: "shop/data", explains: "undelete pv/pv-data"},
 		"the copy is Terminating":     {steps: steps{released, copied(whileTerminating)}, explains: "undelete pv/pv-data"},
@@ -169,14 +182,32 @@ func TestVolumeThatACopyKeeps(t *testing.T) {
 			steps:     steps{released, copied()},
 			args:      "pv/pv-data",
 			explains:  "To bind the two",
-			neverSays: "Retain",
+			neverSays: "even if you bind",
 		},
 		"a Terminating copy": {
 			steps:    steps{released, copied(whileTerminating)},
 			args:     "pv/pv-data",
-			explains: "can be erased even if you bind the two.*kubectl patch pv pv-data .*Retain",
+			explains: "can be erased even if you bind the two.*explain -n shop copy",
 		},
 	})
+}
+
+func TestRequestsDoNotGrowWithCopiesOfReleasedVolumes(t *testing.T) {
+	t.Parallel()
+	requestsFor := func(copies int) int64 {
+		s := newScene()
+		for i := range copies {
+			claim, pv := s.addBound(fmt.Sprint("copy-", i))
+			claim.Status.Phase = corev1.ClaimLost
+			pv.Spec.ClaimRef.Name += "-original"
+			pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+			pv.Status.Phase = corev1.VolumeReleased
+		}
+		return s.run(t, NewCommand, "-A").requests
+	}
+	if few, many := requestsFor(2), requestsFor(30); many > few+10 {
+		t.Errorf("got %d requests for 2 copies, and %d for 30", few, many)
+	}
 }
 
 // expectAnswersForCopy is expectAnswers for troubles that are stuck, and by default about shop/copy.

@@ -28,11 +28,9 @@ func (x *Explainer) addUndoAdvice(
 		// The cause may be a sidecar that is down, which must not hide the way to the data.
 		expl.addNotef("Also, %v", verdict.Cause)
 	}
-	isRequesterDeleted := requester != nil && requester.DeletionTimestamp != nil
-	// For a PersistentVolume that is being deleted too, Retain can be harmful.
-	if isRequesterDeleted && expl.PV.DeletionTimestamp == nil {
-		expl.addNotef("PVC %s is being deleted, so the data can be erased even if you bind the two. "+
-			"To keep it, first run %s", requester.Name, hint.Command(remedy.Retain(expl.PV.Name)))
+	if requester != nil && requester.DeletionTimestamp != nil {
+		expl.addNotef("PVC %s is being deleted, so the data can be erased even if you bind the two. First run %s",
+			requester.Name, hint.Plugin("explain -n %s %s", requester.Namespace, requester.Name))
 	}
 	if facts.Delay.FromSeen {
 		expl.addNotef("The PersistentVolume does not record when it was released. " +

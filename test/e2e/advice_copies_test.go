@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -265,65 +266,88 @@ func TestAdviceForACopyKeepsTheData(t *testing.T) {
 	}
 }
 
+// application is a Deployment with the PVC "data". It takes the strategy.
+const application = `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  strategy: {type: %s}
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 0
+      tolerations: [{operator: Exists}]
+      containers: [{name: web, image: none}]
+      volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+`
+
 // renameSteps are the steps of renaming a PVC by copying it.
 var renameSteps = map[string]func(*incident){
 	"copy": func(in *incident) {
 		in.Claim(in.t, in.copyOfData())
 		in.awaitPhase("renamed", corev1.ClaimLost)
 	},
-	// The new pod gets no node, because its PVC isn't Bound.
 	"switch": func(in *incident) {
-		in.Pod(in.t, &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: "new"},
-			Spec: corev1.PodSpec{
-				Containers: []corev1.Container{{Name: "a", Image: "none"}},
-				Volumes:    []corev1.Volume{{Name: "data", VolumeSource: claimSource("renamed")}},
-			},
-		})
+		const volumes = `{"volumes":[{"name":"data","persistentVolumeClaim":{"claimName":"renamed"}}]}`
+		in.run(`kubectl patch deploy web -n NAMESPACE -p '{"spec":{"template":{"spec":` + volumes + `}}}'`)
+		in.awaitPodWith("renamed", corev1.PodPending)
 	},
 	"delete": func(in *incident) { in.DeleteClaim(in.t, "data") },
 }
 
+func (s *environment) awaitPodWith(claim string, phase corev1.PodPhase) {
+	s.t.Helper()
+	matches := func(pod corev1.Pod) bool {
+		hasClaim := pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName == claim
+		return hasClaim && pod.Status.Phase == phase && pod.DeletionTimestamp == nil
+	}
+	await.Eventually(s.t, fmt.Sprintf("a pod with PVC %s is %s", claim, phase), func(ctx context.Context) (bool, error) {
+		pods, err := s.Client.CoreV1().Pods(s.Namespace).List(ctx, metav1.ListOptions{})
+		return err == nil && slices.ContainsFunc(pods.Items, matches), err
+	})
+}
+
 func TestRenamedClaimIsLedToItsData(t *testing.T) {
 	t.Parallel()
+	plane := startWorkloadCluster(t)
 	orders := []string{
 		"copy switch delete", "copy delete switch", "switch copy delete",
 		"switch delete copy", "delete copy switch", "delete switch copy",
 	}
+	// A rolling update keeps the old pod, so the original stays Terminating, and is rescued.
+	claimWithData := map[string]string{"RollingUpdate": "data", "Recreate": "renamed"}
+
 	for _, order := range orders {
-		// A rolling update keeps the old pod until the new one is ready. The strategy Recreate doesn't.
-		for _, strategy := range []string{"RollingUpdate", "Recreate"} {
+		for strategy, wantClaim := range claimWithData {
 			t.Run(order+"/"+strategy, func(t *testing.T) {
 				t.Parallel()
-				in := newIncident(t)
-				in.createPodFor("data")
-				const stopOldPod = "kubectl delete pod data -n NAMESPACE --ignore-not-found"
+				in := newIncidentIn(t, plane, nil)
+				in.ws.Write("web.yaml", fmt.Sprintf(application, strategy))
+				in.run("kubectl apply -n NAMESPACE -f web.yaml")
+				in.run("kubectl rollout status deploy/web -n NAMESPACE")
+
 				for step := range strings.FieldsSeq(order) {
 					renameSteps[step](in)
-					if step == "switch" && strategy == "Recreate" {
-						in.run(stopOldPod)
-					}
 				}
-
-				if strategy == "RollingUpdate" {
-					in.obeyAdviceForNewPod()
-					in.run(stopOldPod)
+				if strategy == "Recreate" {
+					in.awaitPV(in.data.pv.Name, "is Released", isReleased)
 				}
-				in.awaitPV(in.data.pv.Name, "is Released", isReleased)
-				in.wakeBinder("renamed")
+				in.operator.passBy() // A copy keeps a volume only once it is in the sidecar's cache.
 				in.endDelays()
-				in.obeyAdviceForNewPod()
 
+				in.obeyAdviceFor("deploy/web")
 				in.wakeBinder("renamed")
-				in.wantDataIn("renamed", in.data)
+				in.awaitPodWith(wantClaim, corev1.PodRunning)
+				in.wantDataIn(wantClaim, in.data)
 			})
 		}
 	}
 }
 
-func (in *incident) obeyAdviceForNewPod() {
+func (in *incident) obeyAdviceFor(object string) {
 	in.t.Helper()
-	answer := in.ws.Obey(in.ws.Values.FillIn("kubectl csi-provisioner explain pod/new -n NAMESPACE"))
+	answer := in.ws.Obey("kubectl csi-provisioner explain -n " + in.Namespace + " " + object)
 	if recreateHint.MatchString(answer) {
 		in.t.Fatal("the answer advises recreating the copy")
 	}
@@ -333,12 +357,11 @@ func TestRescuedVolumeIsGivenToItsCopy(t *testing.T) {
 	t.Parallel()
 	in := newIncident(t)
 	renameSteps["copy"](in)
-	renameSteps["switch"](in)
 	in.deleteData()
 	// This reserves the volume for its old name, which the application doesn't use anymore.
 	in.run("kubectl csi-provisioner undelete pv/VOLUME")
 
-	in.obeyAdviceForNewPod()
+	in.obeyAdviceFor("renamed")
 	in.wakeBinder("renamed")
 	in.wantDataIn("renamed", in.data)
 }

@@ -38,6 +38,9 @@ func startWorkloadCluster(t *testing.T) *cluster.Cluster {
 			return
 		}
 		for _, pod := range pods.Items {
+			if awaitsBinding(ctx, c, &pod) {
+				continue
+			}
 			if pod.Status.StartTime == nil {
 				pod.Status.StartTime = new(metav1.Now())
 			} else {
@@ -47,6 +50,18 @@ func startWorkloadCluster(t *testing.T) *cluster.Cluster {
 		}
 	}, 250*time.Millisecond)
 	return c
+}
+
+// awaitsBinding reports whether the pod has a living PVC that isn't Bound, which a kubelet wouldn't
+// mount. The scheduler takes a copied PVC for bound until the binder has made it Lost.
+func awaitsBinding(ctx context.Context, c *cluster.Cluster, pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(volume corev1.Volume) bool {
+		if volume.PersistentVolumeClaim == nil {
+			return false
+		}
+		claim, err := c.Client().CoreV1().PersistentVolumeClaims(pod.Namespace).Get(ctx, volume.PersistentVolumeClaim.ClaimName, metav1.GetOptions{})
+		return err == nil && claim.DeletionTimestamp == nil && claim.Status.Phase != corev1.ClaimBound
+	})
 }
 
 // website is a Deployment with the claim "uploads". It takes the class, and further fields of the claim's spec.

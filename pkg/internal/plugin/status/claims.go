@@ -84,7 +84,7 @@ func (d *driver) claimFacts(claim *corev1.PersistentVolumeClaim) waits.ClaimFact
 			RecordsErr: d.recordsErr,
 		},
 	}
-	if waits.IsCopy(claim, pv) {
+	if waits.NeedsOriginal(claim, pv) {
 		original := guard.ClaimOf(pv)
 		facts.Original = d.claims[original]
 		facts.OriginalErr = locate.ErrIn(original.Namespace, d.claimsErr)

@@ -46,7 +46,7 @@ type ClaimFacts struct {
 	// PVErr is set if the PersistentVolumes could not be read.
 	PVErr error
 	// Original is the PVC that has the name in the claimRef of PV, or nil if there is none. It is
-	// needed only if IsCopy is true.
+	// needed only if NeedsOriginal is true.
 	Original *corev1.PersistentVolumeClaim
 	// OriginalErr is set if that PVC could not be read.
 	OriginalErr error

@@ -8,6 +8,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
@@ -25,6 +26,15 @@ import (
 // reserved for another PVC.
 func IsCopy(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
 	return pv != nil && claim.Spec.VolumeName == pv.Name && isReservedForOther(pv, claim)
+}
+
+// NeedsOriginal reports whether the wait of the PVC depends on ClaimFacts.Original.
+func NeedsOriginal(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
+	return IsCopy(claim, pv) && !isReleased(pv)
+}
+
+func isReleased(pv *corev1.PersistentVolume) bool {
+	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
 }
 
 // originalState says whether the original still keeps its volume.
@@ -63,8 +73,8 @@ func (f ClaimFacts) asCopy() copiedClaim {
 
 func (f ClaimFacts) stateOfOriginal() originalState {
 	ref := f.PV.Spec.ClaimRef
-	switch phase := f.PV.Status.Phase; {
-	case phase == corev1.VolumeReleased, phase == corev1.VolumeFailed:
+	switch {
+	case isReleased(f.PV):
 		return originalGone
 	case ref.UID == "":
 		// Kubernetes never releases a volume that is reserved by name alone.
@@ -97,15 +107,14 @@ func (c copiedClaim) addToDeletion(w Wait) Wait {
 
 // describe says whose volume the copy names, and begins with a warning if the data is at risk.
 func (c copiedClaim) describe() string {
-	ref := c.pv.Spec.ClaimRef
 	volume := "PersistentVolume " + c.pv.Name
 	original := Quote(guard.ClaimOf(c.pv).String())
 	if c.original == originalKeepsVolume || c.original == originalUnknown {
 		return volume + ", which spec.volumeName names, is reserved for PVC " + original
 	}
 
-	if ref.Namespace == c.claim.Namespace {
-		original = Quote(ref.Name)
+	if c.isInNamespaceOfOriginal() {
+		original = Quote(c.pv.Spec.ClaimRef.Name)
 	}
 	owner := "whose own PVC " + original + " is gone"
 	if c.original == originalTerminating {
@@ -127,9 +136,9 @@ func (c copiedClaim) describe() string {
 // danger returns the beginning of a warning, which continues with "the data".
 func (c copiedClaim) danger() string {
 	switch {
-	case c.pv.Spec.ClaimRef.Namespace != c.claim.Namespace:
+	case !c.isInNamespaceOfOriginal():
 		return "this PVC keeps no volume of another namespace, so the sidecar can erase"
-	case c.claim.DeletionTimestamp != nil:
+	case c.isDeleted():
 		return "removing this PVC, or a pod that holds it, can erase"
 	case c.original == originalTerminating:
 		// external-provisioner doesn't wait for the copy.
@@ -153,38 +162,84 @@ func (c copiedClaim) adviceOnData() string {
 
 // nextStep returns the step that leads to the data of an original that is Terminating or gone.
 func (c copiedClaim) nextStep() string {
-	pvName := c.pv.Name
-	undelete := hint.Command(remedy.UndeleteVolumes(pvName))
-	isCopyDeleted := c.claim.DeletionTimestamp != nil
+	if c.original == originalGone {
+		return c.stepForReleasedVolume()
+	}
 
+	// Retain alone is no way out for a deleted PersistentVolume, and can even be harmful.
+	retainSuffices := c.pv.DeletionTimestamp == nil && !retention.IsStandIn(c.pv)
+	if c.isDeleted() && !guard.Retains(c.pv) && retainSuffices {
+		return c.retainStep()
+	}
+	return c.undeleteStep()
+}
+
+// stepForReleasedVolume is nextStep for an original that is gone.
+func (c copiedClaim) stepForReleasedVolume() string {
+	if hazard := retention.RepairHazard(c.pv, nil); hazard != "" {
+		return hazard
+	}
+	if retention.IsStandIn(c.pv) {
+		return retention.StandInWarning
+	}
+
+	isRetained := guard.Retains(c.pv)
+	isPVDeleted := c.pv.DeletionTimestamp != nil
+	saveManifest := "The PersistentVolume was deleted too, and disappears once it has Retain, " +
+		"so first save its manifest, from which you can recreate it: " + showManifest(c.pv)
 	switch {
-	case isCopyDeleted && !c.isDataRetained() && !c.isBeyondRetain():
-		// A volume that was bound to this copy would be released again as soon as the copy is gone.
-		return "To keep the data, first run " + hint.Command(remedy.Retain(pvName))
-	case isCopyDeleted, c.original == originalTerminating:
-		return "If you need the data, first run " + undelete
-	case c.hasNameOfOriginal():
-		return "To bind the two, run " + undelete
-	case !c.isDataRetained():
-		// That command knows when the volume is erased, and whether its deletion has begun.
-		return "To bind the two instead, follow the instructions of " + hint.Plugin("explain pv/%s", pvName)
-	case c.pv.DeletionTimestamp != nil || rebind.DeletionBegun(c.pv):
-		return "The deletion of that volume has begun, so its data may be gone"
+	case isPVDeleted && isRetained:
+		return saveManifest
+	case isPVDeleted && c.isDeleted():
+		return saveManifest + ". Then keep the data with " + hint.Command(remedy.Retain(c.pv.Name))
+	case c.isDeleted() && isRetained:
+		return c.undeleteStep()
+	case c.isDeleted():
+		return c.retainStep()
+	case c.hasNameOfOriginal() && !isPVDeleted:
+		return "To bind the two, run " + hint.Command(remedy.UndeleteVolumes(c.pv.Name))
+	case isRetained:
+		return c.bindStep()
+	}
+
+	// That command knows when the volume is erased, and whether its deletion has begun.
+	step := "To bind the two instead, follow the instructions of " + hint.Plugin("explain pv/%s", c.pv.Name)
+	if !c.isInNamespaceOfOriginal() || locate.VolumeDriver(c.pv) == locate.NoDriver {
+		// Nothing waits for this copy, so that command has instructions only during a delete delay.
+		step += ". If it has none, keep the data with " + hint.Command(remedy.Retain(c.pv.Name))
+	}
+	return step
+}
+
+// retainStep is for a Terminating copy. A volume that was bound to it would soon be released again.
+func (c copiedClaim) retainStep() string {
+	return "To keep the data, first run " + hint.Command(remedy.Retain(c.pv.Name))
+}
+
+func (c copiedClaim) undeleteStep() string {
+	return "If you need the data, first run " + hint.Command(remedy.UndeleteVolumes(c.pv.Name))
+}
+
+// bindStep is for a Released volume with the reclaim policy Retain.
+func (c copiedClaim) bindStep() string {
+	var cautions string
+	if rebind.DeletionBegun(c.pv) {
+		cautions += "The driver may have been asked to delete the volume before it got Retain, so check its files. "
+	}
+	if rebind.RestoredByVelero(c.claim) {
+		cautions += "A file restore into this PVC would overwrite the data. "
 	}
 
 	// Any tenant can name any volume, so the administrator has to decide whose data it is.
-	bind := "If this PVC is allowed to have the data, bind the two with " + hint.Command(remedy.Bind(c.pv, c.claim))
-	if rebind.RestoredByVelero(c.claim) {
-		return "A file restore into this PVC would overwrite the data. " + bind
-	}
-	return bind
+	return cautions + "If this PVC is allowed to have the data, bind the two with " +
+		hint.Command(remedy.Bind(c.pv, c.claim))
 }
 
 // adviceBesideOriginal returns the remedy for a copy on which no data depends, or "".
 func (c copiedClaim) adviceBesideOriginal() string {
 	ref := c.pv.Spec.ClaimRef
 	wasRescued := ref.UID == "" && metav1.HasAnnotation(c.pv.ObjectMeta, wellknown.AnnUndeleted)
-	if wasRescued && ref.Namespace == c.claim.Namespace {
+	if wasRescued && c.isInNamespaceOfOriginal() {
 		// After a rename, no PVC with the old name is going to come for the volume.
 		asClaim := remedy.Rescue{Namespace: ref.Namespace}.AsClaim(c.pv.Name, c.claim.Name)
 		return "To give its data to this PVC instead, run " + hint.Command(asClaim)
@@ -202,19 +257,22 @@ func (c copiedClaim) adviceBesideOriginal() string {
 	return advice
 }
 
+func (c copiedClaim) isDeleted() bool {
+	return c.claim.DeletionTimestamp != nil
+}
+
+func (c copiedClaim) isInNamespaceOfOriginal() bool {
+	return c.pv.Spec.ClaimRef.Namespace == c.claim.Namespace
+}
+
 func (c copiedClaim) hasNameOfOriginal() bool {
 	return guard.ClaimOf(c.pv) == KeyOf(c.claim)
 }
 
-// isDataRetained reports whether the data stays even if both PVCs go.
+// isDataRetained reports whether the data stays even if both PVCs go. Some drivers, and the host of
+// a virtual cluster, can erase it in spite of the reclaim policy Retain.
 func (c copiedClaim) isDataRetained() bool {
-	return guard.Retains(c.pv) && !c.isBeyondRetain()
-}
-
-// isBeyondRetain reports whether the driver, or the host of a virtual cluster, may erase the data in
-// spite of the reclaim policy Retain.
-func (c copiedClaim) isBeyondRetain() bool {
-	return retention.Held{PV: c.pv, ClassUnknown: true}.AfterPodExit().NeedsCopy
+	return guard.Retains(c.pv) && retention.RepairHazard(c.pv, nil) == "" && !retention.IsStandIn(c.pv)
 }
 
 // conditionalWarning is for a PVC that names a volume, if the command cannot see whether that is the

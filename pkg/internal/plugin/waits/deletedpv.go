@@ -110,7 +110,7 @@ func (c *Cluster) Repair(pv *corev1.PersistentVolume) string {
 	case saveManifest:
 		return keepsWorking + "Recreating this PersistentVolume now is not safe. " +
 			"Once it has Retain, save its manifest, from which you can create it again after the PVC is gone: " +
-			hint.Command(hint.Spell("kubectl get pv %s -o yaml", pv.Name))
+			showManifest(pv)
 	case removeFinalizer:
 		return "The PersistentVolume cannot be recreated while it has the finalizer " +
 			Enumerate(undo.UnknownFinalizers(pv), ", ") +
@@ -124,6 +124,11 @@ func (c *Cluster) Repair(pv *corev1.PersistentVolume) string {
 		return recreate
 	}
 	return ""
+}
+
+// showManifest returns the marked command that prints the manifest of the PersistentVolume.
+func showManifest(pv *corev1.PersistentVolume) string {
+	return hint.Command(hint.Spell("kubectl get pv %s -o yaml", pv.Name))
 }
 
 // chooseRepair returns the next step for a PersistentVolume for which IsDeletedInUse is true.

@@ -23,7 +23,7 @@ func (f ClaimFacts) waitForRebind(attempts Attempts) (_ Wait, sidecarsTurn bool)
 		return newWait(Unknown, ReasonUnknown, cause), false
 	case decision.Action == rebind.AwaitUser:
 		w := newWait(Blocked, reasonNotRebound, decision.Cause.Error())
-		// The cause of a copy ends with a warning against deleting it.
+		// For a copy, the cause can end with a warning against deleting it.
 		w.AdvisesOnData = IsCopy(f.Claim, f.PV)
 		return w, false
 	case decision.Action == rebind.Bind:
