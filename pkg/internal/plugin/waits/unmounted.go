@@ -37,11 +37,12 @@ func (c *Cluster) OfUnmounted(claim *corev1.PersistentVolumeClaim) []Finding {
 
 	names := Enumerate(podNames, ", ")
 	risk := "so nothing is written to this volume, and a restart can lose the data that is meant for it"
-	mountsClaim := func(pod *corev1.Pod) bool { return !leavesUnmounted(pod, claim.Name) }
-	if i := slices.IndexFunc(allPods, mountsClaim); i >= 0 {
-		// That pod has finished, or belongs to another application, and proves nothing. It may be a
-		// task of a pipeline whose helper only reserves the node, or a Job that prepared the volume
-		// for a pod that lacks its mount.
+	hasMountedClaim := func(pod *corev1.Pod) bool {
+		return workload.HasEnded(pod) && !leavesUnmounted(pod, claim.Name)
+	}
+	if i := slices.IndexFunc(allPods, hasMountedClaim); i >= 0 {
+		// A finished pod proves nothing. It may be a task of a pipeline whose helper only reserves the
+		// node, or a Job that prepared the volume for a pod that lacks its mount.
 		risk = fmt.Sprintf("unlike those of pod %s. If pod %s is meant to write to this volume, "+
 			"a restart can lose that data", allPods[i].Name, names)
 	}
