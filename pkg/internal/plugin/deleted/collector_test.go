@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -32,7 +31,6 @@ func controllerPod(driver, argument string) change {
 
 func TestNoCommandPromisesAVolumeThatItsDriverCollects(t *testing.T) {
 	t.Parallel()
-	promise := regexp.MustCompile(`is safe|keeps (its|the) data|data stays|data back|never|kubectl`)
 	for name, accident := range map[string]change{
 		"the PVC is Terminating":       bothDeleted,
 		"the PVC is gone":              forcedOut,
@@ -51,14 +49,7 @@ func TestNoCommandPromisesAVolumeThatItsDriverCollects(t *testing.T) {
 			_, outputs[command] = s.undelete(command)
 		}
 
-		if s.writes > 0 {
-			t.Errorf("%s: %d writes", name, s.writes)
-		}
-		for command, output := range outputs {
-			if text := oneLine(output); promise.MatchString(text) || !strings.Contains(text, "Copy the files") {
-				t.Errorf("%s, %s: want only the advice to copy the files in:\n%s", name, command, output)
-			}
-		}
+		expectOnlyAdviceToCopy(t, name, s.writes, outputs)
 	}
 }
 

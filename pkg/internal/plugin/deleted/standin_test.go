@@ -13,9 +13,23 @@ func ofVcluster(w *world) {
 	w.pv.Spec.PersistentVolumeSource = corev1.PersistentVolumeSource{FlexVolume: &corev1.FlexPersistentVolumeSource{Driver: "fake"}}
 }
 
+// expectOnlyAdviceToCopy checks that nothing was written, and that the output of each command says to
+// copy the files and promises nothing. name is that of the test case.
+func expectOnlyAdviceToCopy(t *testing.T, name string, writes int, outputs map[string]string) {
+	t.Helper()
+	promise := regexp.MustCompile(`is safe|repaired|keeps (its|the) data|data stays|data back|never|kubectl`)
+	if writes > 0 {
+		t.Errorf("%s: %d writes", name, writes)
+	}
+	for command, output := range outputs {
+		if text := oneLine(output); promise.MatchString(text) || !strings.Contains(text, "Copy the files") {
+			t.Errorf("%s, %s: want only the advice to copy the files in:\n%s", name, command, output)
+		}
+	}
+}
+
 func TestNoCommandPromisesTheDataOfAStandIn(t *testing.T) {
 	t.Parallel()
-	promise := regexp.MustCompile(`is safe|keeps (its|the) data|data stays|data back|never|kubectl`)
 	for name, accident := range map[string]change{
 		"the PVC is Terminating": heldByWeb,
 		"the PV has Retain":      all(heldByWeb, retained),
@@ -28,14 +42,7 @@ func TestNoCommandPromisesTheDataOfAStandIn(t *testing.T) {
 			_, outputs[command] = s.undelete(command)
 		}
 
-		if s.writes > 0 {
-			t.Errorf("%s: %d writes", name, s.writes)
-		}
-		for command, output := range outputs {
-			if text := oneLine(output); promise.MatchString(text) || !strings.Contains(text, "Copy the files") {
-				t.Errorf("%s, %s: want only the advice to copy the files in:\n%s", name, command, output)
-			}
-		}
+		expectOnlyAdviceToCopy(t, name, s.writes, outputs)
 	}
 }
 
@@ -54,7 +61,6 @@ func syncedByVcluster(w *world) {
 
 func TestDeletedPVThatVclusterSyncsStaysUnchanged(t *testing.T) {
 	t.Parallel()
-	promise := regexp.MustCompile(`is safe|repaired|keeps (its|the) data|data stays|data back|never|kubectl`)
 	for name, accident := range map[string]change{
 		"the PVC is healthy":     onlyPVDeleted,
 		"the PV has Retain":      all(onlyPVDeleted, retained),
@@ -67,14 +73,7 @@ func TestDeletedPVThatVclusterSyncsStaysUnchanged(t *testing.T) {
 			_, outputs[command] = s.undelete(command)
 		}
 
-		if s.writes > 0 {
-			t.Errorf("%s: %d writes", name, s.writes)
-		}
-		for command, output := range outputs {
-			if text := oneLine(output); promise.MatchString(text) || !strings.Contains(text, "Copy the files") {
-				t.Errorf("%s, %s: want only the advice to copy the files in:\n%s", name, command, output)
-			}
-		}
+		expectOnlyAdviceToCopy(t, name, s.writes, outputs)
 	}
 }
 
