@@ -70,6 +70,11 @@ type Cache struct {
 	startsFromWatchCache bool
 	reader               *listReader // for the resources that grow with the volumes; may be nil
 
+	// startsWithPlainList is true until tryPlainList has run, and firstList holds its result until
+	// listAll takes that. Only the reflector uses them, one call at a time.
+	startsWithPlainList bool
+	firstList           runtime.Object
+
 	filter *filter // nil unless the cache has only what one node needs
 
 	// reusesEntries enables reuse. It needs a transform that never writes to its own result.

@@ -11,7 +11,7 @@
 //  1. config.go locates the API server, and clients.go builds a client for each purpose.
 //  2. informers.go assembles the caches, and waits until they are in sync.
 //  3. cache.go is one of those caches: an informer that remembers why its watch fails.
-//  4. listwatch.go fills it.
+//  4. listwatch.go fills it, and firstlist.go does that faster at the start of a central sidecar.
 //  5. trim.go shrinks each object before it is stored.
 //  6. read.go returns the stored objects as API objects, by name or through the indexes of index.go.
 //

@@ -144,7 +144,14 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 	prepare := func(c *Cache, group rest.Interface, resource string, example protobufObject) {
 		c.reusesEntries = true
 		if client, _ := group.(*rest.RESTClient); client != nil { // A fake clientset has none.
-			c.reader = &listReader{client, resource, example, ignoresManagedFields}
+			c.reader = &listReader{
+				client:               client,
+				resource:             resource,
+				example:              example,
+				ignoresManagedFields: ignoresManagedFields,
+			}
+			// A plain list takes more of the API server's memory, which would add up over all nodes.
+			c.startsWithPlainList = !c.fromWatchCache
 		}
 	}
 	prepare(i.claims, core.RESTClient(), "persistentvolumeclaims", &corev1.PersistentVolumeClaim{})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
@@ -41,6 +42,9 @@ type listReader struct {
 	example  protobufObject
 	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
 	ignoresManagedFields func(obj any) bool
+	// canFallBack is true while a streaming list can replace this one, so that the limits of a first
+	// list apply.
+	canFallBack bool
 }
 
 // largePages returns the function that reads the pages of one list. The first page shows how large the objects are, and
@@ -62,6 +66,12 @@ func (l *listReader) largePages(c *Cache) pager.ListPageFunc {
 // list returns what Cache.trimmedPage would, and the mean size of an item. That is zero if the answer had to be decoded
 // at once, so that it must stay small.
 func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOptions) (list runtime.Object, itemBytes int, err error) {
+	if l.canFallBack {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, firstListTimeout)
+		defer cancel()
+	}
+
 	stream, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
 	if err != nil {
 		return nil, 0, err
@@ -102,7 +112,11 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 		return nil, 0, err
 	}
 	if !protolist.IsProtobuf(body) {
-		list, err := readAtOnce(c, body, kinds[0])
+		var whole io.Reader = body
+		if l.canFallBack {
+			whole = http.MaxBytesReader(nil, io.NopCloser(body), firstListJSONBytes)
+		}
+		list, err := readAtOnce(c, whole, kinds[0])
 		return list, 0, err
 	}
 

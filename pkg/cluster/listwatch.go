@@ -22,10 +22,20 @@ import (
 // anyVersion asks for whatever the watch cache of the API server has.
 const anyVersion = "0"
 
-// listAll fills the cache from an API server without streaming lists.
-func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (list runtime.Object, err error) {
-	defer func() { c.awaitList(ctx, err) }()
-	version := options.ResourceVersion
+// listAll is the reflector's function to fill the cache without a streaming list.
+func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
+	if list := c.firstList; list != nil {
+		c.firstList = nil
+		return list, nil
+	}
+
+	list, err := c.readList(ctx, options.ResourceVersion)
+	c.awaitList(ctx, err)
+	return list, err
+}
+
+// readList reads a plain list that is no older than version.
+func (c *Cache) readList(ctx context.Context, version string) (list runtime.Object, err error) {
 	if err := c.checkNotAhead(ctx, version); err != nil {
 		return nil, err
 	}
@@ -145,8 +155,15 @@ func (c *Cache) reuse(key string, trimmed any) any {
 
 // startWatch is the reflector's function to start or resume a watch, or to start a streaming list.
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
+	isStreamingList := options.SendInitialEvents != nil
+	if isStreamingList && c.startsWithPlainList {
+		if listed := c.tryPlainList(ctx); listed {
+			return nil, errListedPlainly
+		}
+	}
+
 	w, err := c.tryWatch(ctx, options)
-	if isStreamingList := options.SendInitialEvents != nil; !isStreamingList && utilnet.IsConnectionRefused(err) {
+	if !isStreamingList && utilnet.IsConnectionRefused(err) {
 		w, err = c.resumeAfterOutage(ctx, options, err)
 	} else {
 		c.awaitServer(ctx, err)

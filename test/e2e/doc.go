@@ -48,7 +48,7 @@
 //	Capacity, node deployment   capacity, nodecaches, nodecleanup
 //	Start, stop and flags       start, stop, flags, optional, embed
 //	Leader election             leader, lease, standby, hosted
-//	Faults of the API server    controlplane, proxies, stuckwatch, restore (of etcd)
+//	Faults of the API server    controlplane, firstlist, proxies, stuckwatch, restore (of etcd)
 //	Events, metrics, traces     event, quiet, metrics, traces
 //	Manifests and permissions   install, examples, readme, rbac, swap (of a chart's image)
 //	Suggested commands          advice (pasted at once, twice and late)

@@ -1,0 +1,274 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
+)
+
+// listKind is a way to ask for all objects of a resource.
+type listKind string
+
+const (
+	streamingList  listKind = "streaming"
+	consistentList listKind = "plain and consistent"
+	watchCacheList listKind = "plain and possibly stale"
+)
+
+// plainListFault replaces or changes the response to a plain list.
+type plainListFault func(ctx context.Context, r *fakeapi.Request, served *http.Response) (*http.Response, error)
+
+// listRecorder is an API server with one PV. It supports streaming lists, and never lags.
+type listRecorder struct {
+	api fakeapi.Transport
+	// fault, if set, applies to every plain list of PVs.
+	fault plainListFault
+	// refusesStreaming imitates an old API server.
+	refusesStreaming bool
+
+	mu    sync.Mutex
+	lists map[string][]listKind // by resource
+}
+
+func (*listRecorder) Cached(_ string, current int) int          { return current }
+func (*listRecorder) Await(ctx context.Context, _ string) error { return ctx.Err() }
+func (*listRecorder) Shown(string)                              {}
+
+func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
+	r, err := fakeapi.Parse(raw)
+	if err != nil {
+		return nil, err
+	}
+
+	query := raw.URL.Query()
+	isPlainList := r.Verb == "list" && query.Get("limit") != "1"
+	switch {
+	case r.IsStreamingList():
+		s.record(r, streamingList)
+	case isPlainList && query.Get("resourceVersion") == anyVersion:
+		s.record(r, watchCacheList)
+	case isPlainList:
+		s.record(r, consistentList)
+	}
+
+	if r.IsStreamingList() && s.refusesStreaming {
+		return r.Refuse(apierrors.NewBadRequest("no streaming lists")), nil
+	}
+	response := s.api.Serve(raw.Context(), r, s)
+	if s.fault != nil && r.Verb == "list" && r.Resource.Resource == "persistentvolumes" {
+		return s.fault(raw.Context(), r, response)
+	}
+	return response, nil
+}
+
+func (s *listRecorder) record(r *fakeapi.Request, kind listKind) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lists[r.Resource.Resource] = append(s.lists[r.Resource.Resource], kind)
+}
+
+// takeLists returns the lists since the last call.
+func (s *listRecorder) takeLists() map[string][]listKind {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	lists := s.lists
+	s.lists = map[string][]listKind{}
+	return lists
+}
+
+// newInformers returns caches that use the server and don't run yet.
+func (s *listRecorder) newInformers(t *testing.T, cfg InformersConfig) *Informers {
+	t.Helper()
+	s.api = fakeapi.NewTransport()
+	s.lists = map[string][]listKind{}
+	if err := s.api.Tracker().Add(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}); err != nil {
+		t.Fatal(err)
+	}
+
+	cfg.Client = kubernetes.NewForConfigOrDie(&rest.Config{Host: "https://api.test", Transport: s, QPS: -1})
+	cfg.Driver = testDriver
+	cfg.Attachments = true
+	informers, err := NewInformers(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return informers
+}
+
+// mustFill runs the caches, and returns the whole seconds that they took to get the server's PV.
+func mustFill(t *testing.T, informers *Informers) time.Duration {
+	t.Helper()
+	began := time.Now()
+	go informers.Run(t.Context())
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	if err := informers.WaitForSync(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if informers.PV("pv") == nil {
+		t.Fatal("the cache lacks the PV")
+	}
+	return time.Since(began).Truncate(time.Second)
+}
+
+// oneListEach returns the requests of caches that have each listed once.
+func oneListEach(claims, pvs, attachments listKind) map[string][]listKind {
+	return map[string][]listKind{
+		"persistentvolumeclaims": {claims},
+		"persistentvolumes":      {pvs},
+		"volumeattachments":      {attachments},
+		"storageclasses":         {streamingList},
+	}
+}
+
+func TestOnlyTheFirstListsOfACentralSidecarArePlain(t *testing.T) {
+	t.Parallel()
+	allStreaming := oneListEach(streamingList, streamingList, streamingList)
+	for name, tc := range map[string]struct {
+		cfg       InformersConfig
+		isElected bool
+		wantFirst map[string][]listKind
+	}{
+		"without leader election": {
+			cfg:       InformersConfig{NoStandby: true},
+			wantFirst: oneListEach(consistentList, consistentList, consistentList),
+		},
+		"with leader election": {
+			isElected: true,
+			wantFirst: oneListEach(consistentList, watchCacheList, consistentList),
+		},
+		"on a node": {
+			cfg:       InformersConfig{NoStandby: true, FromWatchCache: true},
+			wantFirst: allStreaming,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				server := &listRecorder{}
+				informers := server.newInformers(t, tc.cfg)
+				if tc.isElected {
+					informers.StartFromWatchCache()
+				}
+
+				mustFill(t, informers)
+				if diff := cmp.Diff(tc.wantFirst, server.takeLists()); diff != "" {
+					t.Errorf("first lists (-want +got):\n%s", diff)
+				}
+
+				time.Sleep(time.Minute)
+				for _, c := range informers.builtIn() {
+					c.distrust()
+				}
+				time.Sleep(time.Minute)
+				if diff := cmp.Diff(allStreaming, server.takeLists()); diff != "" {
+					t.Errorf("later lists (-want +got):\n%s", diff)
+				}
+			})
+		})
+	}
+}
+
+func refusing(err error) plainListFault {
+	return func(_ context.Context, r *fakeapi.Request, _ *http.Response) (*http.Response, error) {
+		return r.Refuse(err), nil
+	}
+}
+
+// padded makes a JSON response exceed the limit of a first list.
+func padded(_ context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
+	served.Body = io.NopCloser(io.MultiReader(served.Body, strings.NewReader(strings.Repeat(" ", firstListJSONBytes))))
+	return served, nil
+}
+
+// The faults never end, so the caches can only be filled by a streaming list.
+func TestFailedFirstListFallsBackToStreaming(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		fault     plainListFault
+		wantDelay time.Duration
+	}{
+		"an internal error":     {fault: refusing(apierrors.NewInternalError(errors.New("broken")))},
+		"an apparent outage":    {fault: refusing(apierrors.NewServiceUnavailable("too large for the proxy"))},
+		"a role without list":   {fault: refusing(apierrors.NewForbidden(PVResource(), "", errors.New("no rule")))},
+		"a large JSON response": {fault: padded},
+		"a broken response": {
+			fault: func(_ context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
+				served.Body = io.NopCloser(io.MultiReader(io.LimitReader(served.Body, 50), iotest.ErrReader(io.ErrUnexpectedEOF)))
+				return served, nil
+			},
+		},
+		"no response": {
+			fault: func(ctx context.Context, _ *fakeapi.Request, _ *http.Response) (*http.Response, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+			wantDelay: time.Minute,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				server := &listRecorder{fault: tc.fault}
+				informers := server.newInformers(t, InformersConfig{NoStandby: true})
+
+				if delay := mustFill(t, informers); delay != tc.wantDelay {
+					t.Errorf("the caches were filled after %s, want %s", delay, tc.wantDelay)
+				}
+				want := []listKind{consistentList, streamingList}
+				if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
+					t.Errorf("lists of PVs (-want +got):\n%s", diff)
+				}
+				if err := informers.pvs.LastError(); err != nil {
+					t.Errorf("the reflector has seen the failure, and so backed off: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// Without streaming lists, a plain list is the only way, so its limits must not apply twice.
+func TestLimitsOfTheFirstListDoNotStopAnOldCluster(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]plainListFault{
+		"a large JSON response": padded,
+		"a slow response": func(ctx context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
+			select {
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			case <-time.After(2 * firstListTimeout):
+				return served, nil
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				server := &listRecorder{fault: fault, refusesStreaming: true}
+				mustFill(t, server.newInformers(t, InformersConfig{NoStandby: true}))
+
+				want := []listKind{consistentList, streamingList, consistentList}
+				if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
+					t.Errorf("lists of PVs (-want +got):\n%s", diff)
+				}
+			})
+		})
+	}
+}
