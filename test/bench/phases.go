@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/apimachinery/pkg/util/wait"
@@ -118,13 +119,34 @@ func (s *largeStage) refuseConnections(ctx context.Context) (time.Duration, erro
 func (s *largeStage) restartAPIServer(ctx context.Context) (_ time.Duration, err error) {
 	s.relay.Close()
 	s.cluster.StopAPIServer()
-	if err := errors.Join(s.cluster.StartAPIServer(ctx), s.relay.Open()); err != nil {
+	if err := s.cluster.StartAPIServer(ctx); err != nil {
+		return 0, err
+	}
+	if err := errors.Join(s.loadSnapshots(ctx), s.relay.Open()); err != nil {
 		return 0, err
 	}
 	if s.apiCPU, err = s.cpuOfAPIServer(); err != nil {
 		return 0, err
 	}
 	return s.nextVolume(ctx)
+}
+
+// loadSnapshots makes a new API server fill its cache of snapshots. It does that at their first use,
+// which would otherwise add seconds to whichever phase lists them first.
+func (s *largeStage) loadSnapshots(ctx context.Context) error {
+	// Only that cache can answer a list with a version and without a limit. The selector keeps the response small.
+	request := s.cluster.Client().CoreV1().RESTClient().Get().AbsPath("/apis/snapshot.storage.k8s.io/v1/volumesnapshots").
+		Param("resourceVersion", "0").
+		Param("labelSelector", "no-such-label")
+	return wait.PollUntilContextCancel(ctx, 100*time.Millisecond, true, func(ctx context.Context) (bool, error) {
+		switch err := request.Do(ctx).Error(); {
+		case apierrors.IsTooManyRequests(err): // The cache is still being filled.
+			return false, nil
+		case err != nil && !apierrors.IsNotFound(err): // Some scenarios have no snapshots.
+			return false, fmt.Errorf("list the snapshots: %w", err)
+		}
+		return true, nil
+	})
 }
 
 // startWithDeletions releases the volumes of this turn while the program is down. A new process has
