@@ -54,7 +54,9 @@ func NewOptions(env Environment) *Options {
 	return o
 }
 
-// AddFlags adds the flags of the sidecar, which write to o.
+// AddFlags adds the flags of the sidecar, which write to o. It skips a flag that is already defined,
+// so a driver's own --timeout doesn't reach the sidecar. It also adds --version and the logging
+// flags, such as -v and --logging-format, but only [Main] acts on those.
 func (o *Options) AddFlags(flags *pflag.FlagSet) { o.internal().AddFlags(flags) }
 
 // Validate returns warnings, one line each, and joins all errors of flags and environment. It does no I/O.

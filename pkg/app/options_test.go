@@ -1,12 +1,19 @@
 package app
 
 import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/go-logr/logr/funcr"
 	"github.com/spf13/pflag"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
@@ -34,5 +41,53 @@ func TestPublicOptions(t *testing.T) {
 	public.Work.Timeout = 0
 	if err := Run(t.Context(), public); err == nil || !strings.Contains(err.Error(), "--timeout") {
 		t.Errorf("Run without a timeout: %v", err)
+	}
+}
+
+// emptyAPIServer returns the URL of a server that responds to every request with 404.
+func emptyAPIServer(t *testing.T) string {
+	t.Helper()
+	server := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestRunLogsAWarningOnce(t *testing.T) {
+	t.Parallel()
+	o := NewOptions(Environment{})
+	o.Connection.Master = emptyAPIServer(t)
+	o.Connection.CSIAddress = filepath.Join(t.TempDir(), "none.sock")
+	o.Work.CloneWorkers = 0
+
+	var warnings atomic.Int32
+	logger := funcr.New(func(_, line string) {
+		if strings.Contains(line, "--cloning-protection-threads=0") {
+			warnings.Add(1)
+		}
+	}, funcr.Options{})
+	ctx, cancel := context.WithCancel(klog.NewContext(t.Context(), logger))
+	cancel()
+
+	if err := Run(ctx, o); err != nil {
+		t.Fatal(err)
+	}
+	if got := warnings.Load(); got != 1 {
+		t.Errorf("the warning was logged %d times, want once", got)
+	}
+}
+
+func TestAddFlagsSkipsAFlagOfTheDriver(t *testing.T) {
+	t.Parallel()
+	o := NewOptions(Environment{})
+	want := o.Work.Timeout
+	flags := pflag.NewFlagSet("my-driver", pflag.ContinueOnError)
+	flags.Duration("timeout", 0, "")
+	o.AddFlags(flags)
+
+	if err := flags.Parse([]string{"--timeout=7h"}); err != nil {
+		t.Fatal(err)
+	}
+	if o.Work.Timeout != want {
+		t.Errorf("the sidecar's timeout is %s, want the default of %s", o.Work.Timeout, want)
 	}
 }

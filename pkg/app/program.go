@@ -75,9 +75,7 @@ func setUp(o *options.Options) (klog.Logger, error) {
 	logger := klog.Background()
 	logger.Info("Version", "version", o.Version)
 	logger.Info("Options", "given", o.Given())
-	for _, warning := range warnings {
-		logger.Info("Warning about the configuration", "warning", warning)
-	}
+	logWarnings(logger, warnings)
 	if problem == nil {
 		setUpRuntime(logger, o)
 	}

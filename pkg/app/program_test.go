@@ -253,6 +253,17 @@ func TestFirstLinesNameVersionAndOptions(t *testing.T) {
 	}
 }
 
+func TestProgramLogsAWarningOnce(t *testing.T) {
+	t.Parallel()
+	socket := filepath.Join(t.TempDir(), "none.sock")
+	p := start(t, "run", nil, "--master="+emptyAPIServer(t), "--csi-address="+socket, "--cloning-protection-threads=0")
+	p.waitFor(t, "Waiting for the CSI driver")
+
+	if got := strings.Count(p.said(), "Warning about the configuration"); got != 1 {
+		t.Errorf("the warning was logged %d times, want once:\n%s", got, p.said())
+	}
+}
+
 func TestAFatalErrorIsLoggedAndLeft(t *testing.T) {
 	t.Parallel()
 	got := start(t, "fail", nil).wait(t)

@@ -5,29 +5,42 @@ import (
 	"errors"
 	"sync"
 
+	"k8s.io/klog/v2"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Run runs the sidecar until ctx ends, and logs to the logger of ctx. Then it stops its parts in the reverse order of
-// their start. It returns nil if ctx has ended, else the error. Several sidecars may run in one process, for different
-// drivers.
+// Run validates the options, logs their warnings, and runs the sidecar until ctx ends. Then it stops
+// its parts in the reverse order of their start. It logs to the logger of ctx. Several sidecars may
+// run in one process, for different drivers.
+//
+// Run returns nil if ctx was canceled, unless the caller gave a cause of its own. After an error,
+// such as a lost Lease, exit with a nonzero status.
 func Run(ctx context.Context, o *Options) error {
+	warnings, err := o.Validate()
+	logWarnings(klog.FromContext(ctx), warnings)
+	if err != nil {
+		return err
+	}
 	return runSidecar(ctx, o.internal(), false) // GOMAXPROCS belongs to the program that embeds the sidecar.
 }
 
-// run is Run for a process whose Go runtime was configured by setUpRuntime.
+func logWarnings(logger klog.Logger, warnings []string) {
+	for _, warning := range warnings {
+		logger.Info("Warning about the configuration", "warning", warning)
+	}
+}
+
+// run is Run for a process in which setUp has validated the options and configured the Go runtime.
 func run(ctx context.Context, o *options.Options) error {
 	userChoseProcs := o.Environment.GOMAXPROCS != "" || o.Connection.SetMaxProcs
 	return runSidecar(ctx, o, !userChoseProcs)
 }
 
 func runSidecar(ctx context.Context, o *options.Options, reduceProcs bool) error {
-	if _, err := o.Validate(); err != nil {
-		return err
-	}
 	group, ctx := process.NewGroup(ctx)
 	if err := wire(ctx, o, group); err != nil {
 		return group.Stop(err)
