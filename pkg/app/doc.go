@@ -11,9 +11,10 @@
 //	options.Election.Enabled = true
 //	err := app.Run(ctx, options)
 //
-// Run validates the options, logs to the logger of ctx, and stops gracefully when ctx ends. If it returns an error, such
-// as a lost lease, end the process. Signals, the log format, gRPC's log and the Go runtime stay yours. [Main] sets those
-// too, and runs the whole command line with the diagnostic commands.
+// Run validates the options, logs to the logger of ctx, and stops gracefully when ctx ends. If it
+// returns an error, such as a lost Lease, exit with a nonzero status. Signals, the log format, gRPC's
+// log and the Go runtime stay yours. [Main] sets those too, and runs the whole command line with the
+// diagnostic commands.
 //
 // The driver is still called through its Unix socket. Run waits for it to appear, and needs it until it returns, so stop
 // the driver's server last. Several sidecars may run in one process, for different drivers.

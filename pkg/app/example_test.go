@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,17 +26,19 @@ func ExampleRun() {
 	_ = flags.Parse(os.Args[1:])
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := app.Run(ctx, options); err != nil {
-		fmt.Println(err)
+	err := app.Run(ctx, options)
+	stop()
+	if err != nil {
+		klog.ErrorS(err, "The sidecar has failed")
+		os.Exit(1)
 	}
 }
 
 // One process serves two drivers. If one sidecar fails, the other stops too, so that the pod is restarted.
 func ExampleRun_twoDrivers() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	var sidecars sync.WaitGroup
+	var failed atomic.Bool
 	for _, name := range []string{"block", "file"} {
 		options := app.NewOptions(app.ReadEnvironment(os.Getenv, process.ServiceAccountDir))
 		options.Connection.CSIAddress = "/csi/" + name + ".sock"
@@ -44,11 +47,17 @@ func ExampleRun_twoDrivers() {
 		sidecars.Go(func() {
 			defer stop()
 			if err := app.Run(klog.NewContext(ctx, logger), options); err != nil {
-				logger.Error(err, "The sidecar has ended")
+				logger.Error(err, "The sidecar has failed")
+				failed.Store(true)
 			}
 		})
 	}
+
 	sidecars.Wait()
+	stop()
+	if failed.Load() {
+		os.Exit(1)
+	}
 }
 
 // A field that is set before the flags are parsed is a default that the command line can override.
