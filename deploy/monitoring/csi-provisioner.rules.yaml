@@ -10,6 +10,11 @@
 #
 # If you tune an alert on a ratio or a quantile, keep `for` longer than the window of rate(). On a quiet cluster, a brief outage
 # dominates the whole window, so the alert would otherwise fire long after the outage has ended.
+#
+# The series of a replaced pod can overlap with those of its successor for up to five minutes, and a
+# join fails if it finds two matches. With hostNetwork, both pods have one `instance`, so the joins
+# also use `pod`. In a StatefulSet they share that too, so a join that adds the driver's name ignores
+# "unknown-driver", which the successor exports while it starts.
 groups:
 - name: csi-provisioner
   rules:
@@ -17,7 +22,7 @@ groups:
   - alert: CSIProvisionerClaimsWaitForAWorker
     expr: |
       (min_over_time(workqueue_depth{name="claims"}[10m]) > 0)
-      * on (namespace, pod, job, instance) group_left (driver_name) (driver_connected >= bool 0)
+      * on (namespace, pod, job, instance) group_left (driver_name) (driver_connected{driver_name!="unknown-driver"} >= bool 0)
     for: 5m
     labels:
       severity: warning
@@ -49,7 +54,7 @@ groups:
   - alert: CSIProvisionerWorkerStuck
     expr: |
       max by (namespace, job, pod, instance, name) (workqueue_longest_running_processor_seconds{name=~"claims|volumes|csistoragecapacity"} > 300)
-      * on (namespace, job, pod, instance) group_left (driver_name) (driver_connected >= bool 0)
+      * on (namespace, job, pod, instance) group_left (driver_name) (driver_connected{driver_name!="unknown-driver"} >= bool 0)
     for: 5m
     labels:
       severity: warning
@@ -92,13 +97,13 @@ groups:
       sum by (namespace, job, driver_name, method_name) (rate(csi_sidecar_operations_seconds_count{method_name=~"/csi.v1.Controller/(CreateVolume|DeleteVolume|GetCapacity)"}[10m]))
       > 0.5
       unless on (namespace, job, driver_name, method_name) label_replace(
-        (driver_connected and on (namespace, job, instance) controller_unanswered_creates > 0)
+        (driver_connected and on (namespace, job, pod, instance) controller_unanswered_creates > 0)
         unless on (namespace, job, driver_name) (
           last_over_time(driver_connected[1h])
-          and on (namespace, job, instance) max_over_time(controller_persistentvolumeclaim_provision_failing[1h]) > 0
+          and on (namespace, job, pod, instance) max_over_time(controller_persistentvolumeclaim_provision_failing[1h]) > 0
           or
-          sum by (namespace, job, driver_name) (0 * driver_connected + on (namespace, job, instance) group_left controller_unanswered_creates)
-          > sum by (namespace, job, driver_name) (0 * driver_connected offset 1h + on (namespace, job, instance) group_left controller_unanswered_creates offset 1h)
+          sum by (namespace, job, driver_name) (0 * driver_connected + on (namespace, job, pod, instance) group_left controller_unanswered_creates)
+          > sum by (namespace, job, driver_name) (0 * driver_connected offset 1h + on (namespace, job, pod, instance) group_left controller_unanswered_creates offset 1h)
         ),
         "method_name", "/csi.v1.Controller/CreateVolume", "", ""
       )
@@ -135,7 +140,7 @@ groups:
       runbook: 'Run `kubectl csi-provisioner status`. Check that the driver''s container runs, creates the socket and responds to Probe. The log of csi-provisioner and the `DriverNotConnected` events of waiting PVCs show the cause. The driver''s name is `unknown-driver` if the process has not connected since it started.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerdrivernotconnected
   - alert: CSIProvisionerNotStarted
-    expr: driver_connected == 1 unless on (job, instance) workqueue_depth{name="claims"}
+    expr: driver_connected == 1 unless on (namespace, job, pod, instance) workqueue_depth{name="claims"}
     for: 10m
     labels:
       severity: warning

@@ -453,3 +453,41 @@ tests:
     eval_time: 150m
     exp_samples:
     - {labels: '{alertname="CSIProvisionerVolumesReported"}', value: 1}
+
+- name: a pod with hostNetwork is replaced on its node during an outage
+  interval: 1m
+  input_series:
+  # Nothing marks the series of the old pod as stale, so they overlap with the new ones, now and an hour later.
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="node:8080", pod="old", driver_name="d"}', values: '1x30'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="node:8080", pod="old"}', values: '1x30'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="node:8080", pod="old", class="c"}', values: '1x30'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="node:8080", pod="old", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="Unavailable"}', values: '0+1x30'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="node:8080", pod="new", driver_name="d"}', values: '_x31 1x90'}
+  - {series: 'controller_unanswered_creates{job="csi-provisioner", namespace="n", instance="node:8080", pod="new"}', values: '_x31 1x90'}
+  - {series: 'controller_persistentvolumeclaim_provision_failing{job="csi-provisioner", namespace="n", instance="node:8080", pod="new", class="c"}', values: '_x31 1x90'}
+  - {series: 'csi_sidecar_operations_seconds_count{job="csi-provisioner", namespace="n", instance="node:8080", pod="new", driver_name="d", method_name="/csi.v1.Controller/CreateVolume", grpc_status_code="Unavailable"}', values: '_x31 0+1x90'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="node:8080", pod="old", name="claims"}', values: '0x30'}
+  promql_expr_test:
+  - expr: count by (driver_name) (count_over_time(ALERTS{alertname="CSIProvisionerDriverFails", alertstate="firing"}[100m]) >= 100)
+    eval_time: 119m30s
+    exp_samples:
+    - {labels: '{driver_name="d"}', value: 1}
+  # The queue of the old pod doesn't count for the new one.
+  - expr: count by (pod) (ALERTS{alertname="CSIProvisionerNotStarted"})
+    eval_time: 32m
+    exp_samples:
+    - {labels: '{pod="new"}', value: 1}
+
+- name: a pod of a StatefulSet with hostNetwork is replaced, and its successor has no driver yet
+  interval: 1m
+  input_series:
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="node:8080", pod="csi-0", driver_name="d"}', values: '1x20'}
+  - {series: 'driver_connected{job="csi-provisioner", namespace="n", instance="node:8080", pod="csi-0", driver_name="unknown-driver"}', values: '_x21 0x5'}
+  - {series: 'workqueue_depth{job="csi-provisioner", namespace="n", instance="node:8080", pod="csi-0", name="claims"}', values: '5x20'}
+  - {series: 'workqueue_longest_running_processor_seconds{job="csi-provisioner", namespace="n", instance="node:8080", pod="csi-0", name="claims"}', values: '400x20'}
+  promql_expr_test:
+  - expr: count by (alertname) (ALERTS{driver_name="d", alertstate="firing"})
+    eval_time: 22m
+    exp_samples:
+    - {labels: '{alertname="CSIProvisionerClaimsWaitForAWorker"}', value: 1}
+    - {labels: '{alertname="CSIProvisionerWorkerStuck"}', value: 1}
