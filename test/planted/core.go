@@ -1,6 +1,9 @@
 package main
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // coreFault is a fault that edits a few words of a file, mostly in the wiring between the flags and the controllers.
 type coreFault struct {
@@ -14,7 +17,6 @@ type coreFault struct {
 const (
 	appControllers = "pkg/app/controllers.go"
 	appElection    = "pkg/app/election.go"
-	appSidecar     = "pkg/app/sidecar.go"
 	caches         = "pkg/internal/caches/caches.go"
 	capacityState  = capacity + "/state.go"
 	judge          = guardTable + "/leftover.go"
@@ -46,12 +48,13 @@ var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
 var (
-	wiring      = only("pkg/internal/sweep", "TestSidecarLeavesNoSafeguardUnset")
 	secrets     = only("pkg/internal/sweep", "TestEveryCallHasTheSecret")
 	failedReads = only("pkg/internal/sweep", "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = []coreFault{
+var coreFaults = slices.Concat(featureFaults, wiringFaults)
+
+var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.
 	{
 		"UnclaimedStorageErased", window("OlderAtSIGTERM"), judge,
@@ -87,13 +90,6 @@ var coreFaults = []coreFault{
 		"AttachedPVLeftToTwin", window("AttachedTwinStays"), guardTable + "/guards.go",
 		"a := f.Attachment", "$ANCHOR; if $ON && len(f.Twins) > 0 { a = nil }",
 	},
-
-	// The safeguards that only the wiring connects.
-	{"ForeignLeaderUnseen", only("pkg/app", "TestOperationsLearnOfAForeignLeader"), appElection, "leader.ForeignHolderSince(written)", unmet},
-	{"OtherPodReplaced", only("pkg/app", "TestLeasesOfAnotherPodAreNotTakenOverEarly"), appElection, "c.SamePod = b.holder.Replaces", "$ANCHOR; if $ON { c.SamePod = func(string) bool { return true } }"},
-	{"QueuesWithoutGate", wiring, appControllers, "parts.Gate = b.gate", skipped},
-	{"DeleteTimeoutIgnored", wiring, appControllers, "parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)", skipped},
-	{"SavesWaitForDeletions", only("pkg/internal/sweep", "TestFailingDeletionsDoNotDelayASave"), caches, "	if o.Node.Enabled {\n		reader.", "if $ON { reader.BeforeSaveClient = nil }; $ANCHOR"},
 
 	// The calls without their Secret, and the failed reads that count as "gone".
 	{"UnusableWithoutSecret", secrets, provisioner + "/cleanup.go", "for try := 1; ; try++ {", "$ANCHOR if $ON { secret = nil }"},
@@ -287,13 +283,4 @@ var coreFaults = []coreFault{
 		"pkg/cluster/ahead.go", "_, err := c.currentVersion(ctx, version)",
 		"$ANCHOR; for $ON && err != nil && ctx.Err() == nil { time.Sleep(time.Second); _, err = c.currentVersion(ctx, version) }",
 	},
-
-	// Other flags that never reach their controller.
-	{
-		"PollIntervalIgnored", only(e2e, "TestCapacityFlagsReachTheController"),
-		appControllers, "o := b.options.Capacity", "$ANCHOR; if $ON { o.PollInterval = 60e9 }",
-	},
-	{"AllowedZonesIgnored", only(e2e, "TestCapacityFlagsReachTheController"), appControllers, "o.RespectAllowedTopologies", unmet},
-	{"LeaseLabelsIgnored", only(e2e, "TestLeaseAndHTTPFlagsTakeEffect"), appElection, "c := b.lease(b.settings.Driver)", "$ANCHOR; if $ON { c.Labels = nil }"},
-	{"PprofIgnored", only(e2e, "TestLeaseAndHTTPFlagsTakeEffect"), appSidecar, "Pprof: o.Pprof", unmet},
 }

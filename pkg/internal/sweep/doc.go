@@ -30,5 +30,5 @@
 //   - churn_test.go shows that a sidecar forgets deleted PVCs, and census_test.go counts what it remembers.
 //   - reads_test.go fails each read of a deletion while a cache is stale.
 //   - secrets_test.go shows that every call has its Secret.
-//   - wiring_test.go shows that package app connects every optional safeguard.
+//   - wiring_test.go shows that the queues have their gates, and that saves have their own rate limit.
 package sweep
