@@ -65,7 +65,8 @@ func TestElectionHasAMetricBeforeTheDriverConnects(t *testing.T) {
 	mem := memdriver.Serve(t, memdriver.Config{})
 	mem.Stop()
 
-	p := start(t, "run", nil, "--master="+api.URL, "--csi-address="+mem.Socket(), "--http-endpoint=127.0.0.1:0", "--leader-election")
+	env := []string{"PLANTED_FAULT=" + os.Getenv("PLANTED_FAULT")} // The child inherits nothing from make test-planted.
+	p := start(t, "run", env, "--master="+api.URL, "--csi-address="+mem.Socket(), "--http-endpoint=127.0.0.1:0", "--leader-election")
 	p.waitFor(t, "Serving HTTP")
 	p.waitFor(t, "Waiting for the CSI driver")
 	address := regexp.MustCompile(`"Serving HTTP" address="([^"]+)"`).FindStringSubmatch(p.said())[1]
