@@ -59,7 +59,12 @@ type Panel struct {
 		Expr    string `json:"expr"`
 		Legend  string `json:"legendFormat"`
 		Instant bool   `json:"instant"`
+		Format  string `json:"format"`
 	} `json:"targets"`
+	Transformations []struct {
+		ID      string
+		Options struct{ Sort []struct{ Field string } }
+	} `json:"transformations"`
 	GridPos struct{ H, W, X, Y int } `json:"gridPos"`
 }
 
@@ -71,7 +76,9 @@ type Dashboard struct {
 	Templating struct {
 		List []struct {
 			Name  string `json:"name"`
-			Query any    `json:"query"`
+			Type  string `json:"type"`
+			Query string `json:"query"`
+			Regex string `json:"regex"`
 		} `json:"list"`
 	} `json:"templating"`
 }
@@ -100,20 +107,19 @@ func Queries(tb testing.TB) map[string]string {
 		}
 	}
 	for _, variable := range dashboard.Templating.List {
-		if query, ok := variable.Query.(string); ok && strings.HasPrefix(query, "label_values(") {
-			queries["variable "+variable.Name] = query
+		if variable.Type == "query" {
+			queries["variable "+variable.Name] = variable.Query
 		}
 	}
 	return queries
 }
 
 var (
-	quoted     = regexp.MustCompile(`"[^"]*"`)
-	matchers   = regexp.MustCompile(`\{[^}]*\}`)
-	clauses    = regexp.MustCompile(`\b(by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)`)
-	ranges     = regexp.MustCompile(`\[[^\]]*\]`)
-	labelQuery = regexp.MustCompile(`label_values\(\s*([a-zA-Z_:]\w*)[^)]*\)`)
-	words      = regexp.MustCompile(`[a-zA-Z_:][a-zA-Z0-9_:]*\s*\(?`)
+	quoted   = regexp.MustCompile(`"[^"]*"`)
+	matchers = regexp.MustCompile(`\{[^}]*\}`)
+	clauses  = regexp.MustCompile(`\b(by|without|on|ignoring|group_left|group_right)\s*\([^)]*\)`)
+	ranges   = regexp.MustCompile(`\[[^\]]*\]`)
+	words    = regexp.MustCompile(`[a-zA-Z_:][a-zA-Z0-9_:]*\s*\(?`)
 )
 
 // promQLKeywords are the keywords of PromQL.
@@ -121,7 +127,6 @@ var promQLKeywords = []string{"and", "or", "unless", "bool", "offset", "by", "wi
 
 // MetricNames returns the names of the metrics in a PromQL expression, sorted.
 func MetricNames(expr string) []string {
-	expr = labelQuery.ReplaceAllString(expr, "$1")
 	expr = quoted.ReplaceAllString(expr, "")
 	for _, drop := range []*regexp.Regexp{matchers, ranges, clauses} {
 		expr = drop.ReplaceAllString(expr, " ")

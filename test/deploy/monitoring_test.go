@@ -26,7 +26,7 @@ func TestMetricNames(t *testing.T) {
 		`histogram_quantile(0.99, sum by (le) (rate(a_bucket[$__rate_interval])))`:           {"a_bucket"},
 		`a{x="1"} unless on (job, instance) b`:                                               {"a", "b"},
 		`a unless a offset 15m > 1e3`:                                                        {"a"},
-		`label_values(a{name="b"}, namespace)`:                                               {"a"},
+		`query_result(group by (job) (a{name="b"}))`:                                         {"a"},
 		`max(x) * 1000 and on (pod) group_left (y) z`:                                        {"x", "z"},
 	}
 	for expr, want := range tests {
@@ -98,14 +98,18 @@ func TestDashboardPanels(t *testing.T) {
 	}
 }
 
+var grouping = regexp.MustCompile(`\bby \(([^)]*)\)`)
+
 // Each series of a panel has its own legend, and no tile shows the last value of a pod that is gone.
 func TestDashboardTellsSeriesApart(t *testing.T) {
 	t.Parallel()
-	grouping := regexp.MustCompile(`\bby \(([^)]*)\)`)
 	for _, panel := range deploy.ReadDashboard(t).Panels {
 		for _, target := range panel.Targets {
-			if panel.Type == "stat" && !target.Instant {
-				t.Errorf("tile %q has no instant query", panel.Title)
+			if panel.Type != "timeseries" && !target.Instant {
+				t.Errorf("panel %q has no instant query", panel.Title)
+			}
+			if target.Format == "table" { // Each label has a column.
+				continue
 			}
 			by := []string{"instance"}
 			if match := grouping.FindStringSubmatch(target.Expr); match != nil {
@@ -118,6 +122,60 @@ func TestDashboardTellsSeriesApart(t *testing.T) {
 					t.Errorf("the legend %q of panel %q lacks the label %s", target.Legend, panel.Title, label)
 				}
 			}
+		}
+	}
+}
+
+// Prometheus returns the result of an instant query in no particular order, so each tile sorts its
+// rows by the label that names them.
+func TestDashboardTilesSortTheirRows(t *testing.T) {
+	t.Parallel()
+	for _, panel := range deploy.ReadDashboard(t).Panels {
+		if panel.Type != "stat" {
+			continue
+		}
+		var got []string
+		for _, transformation := range panel.Transformations {
+			for _, by := range transformation.Options.Sort {
+				got = append(got, transformation.ID+" "+by.Field)
+			}
+		}
+
+		target := panel.Targets[0]
+		want := []string{"sortBy " + grouping.FindStringSubmatch(target.Expr)[1]}
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("transformations of tile %q (-want +got):\n%s", panel.Title, diff)
+		}
+		if target.Format != "table" {
+			t.Errorf("tile %q has the format %q, but only a table can be sorted", panel.Title, target.Format)
+		}
+	}
+}
+
+// With hostNetwork, a pod has the same instance as the pod that it has replaced.
+func TestJoinsTellPodsApart(t *testing.T) {
+	t.Parallel()
+	onInstance := regexp.MustCompile(`\bon \([^)]*\binstance\b[^)]*\)`)
+	for where, query := range deploy.Queries(t) {
+		for _, join := range onInstance.FindAllString(query, -1) {
+			if !strings.Contains(join, "pod") {
+				t.Errorf("%s joins %s, without pod", where, join)
+			}
+		}
+	}
+}
+
+// Grafana finds the values of a variable by matching its regex against each printed sample.
+func TestDashboardVariablesExtractTheirLabel(t *testing.T) {
+	t.Parallel()
+	for _, variable := range deploy.ReadDashboard(t).Templating.List {
+		if variable.Type != "query" {
+			continue
+		}
+		sample := fmt.Sprintf(`{%s="a/b"} 1 1700000000000`, variable.Name)
+		match := regexp.MustCompile(strings.Trim(variable.Regex, "/")).FindStringSubmatch(sample)
+		if len(match) != 2 || match[1] != "a/b" {
+			t.Errorf("variable %s finds %q in %s, want a/b", variable.Name, match, sample)
 		}
 	}
 }
@@ -149,13 +207,24 @@ func TestDashboardQueries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	variables := strings.NewReplacer("$namespace", "n", "$job", "csi-provisioner", "$__rate_interval", "4m")
+	variables := strings.NewReplacer("$namespace", "n", "$job", "csi-provisioner", "$__rate_interval", "4m", "$__range", "3h")
 	all := "- name: all queries are valid\n  interval: 1m\n  promql_expr_test:\n"
-	for _, panel := range deploy.ReadDashboard(t).Panels {
+	insert := func(placeholder, query string) {
+		expr := "expr: " + strconv.Quote(variables.Replace(query)) + "\n"
+		cases = bytes.ReplaceAll(cases, []byte("expr: "+placeholder+"\n"), []byte(expr))
+		all += "  - " + expr
+	}
+
+	dashboard := deploy.ReadDashboard(t)
+	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			expr := "expr: " + strconv.Quote(variables.Replace(target.Expr)) + "\n"
-			cases = bytes.ReplaceAll(cases, []byte("expr: PANEL "+panel.Title+"\n"), []byte(expr))
-			all += "  - " + expr
+			insert("PANEL "+panel.Title, target.Expr)
+		}
+	}
+	for _, variable := range dashboard.Templating.List {
+		if query, ok := strings.CutPrefix(variable.Query, "query_result"); ok {
+			insert("VARIABLE "+variable.Name, query)
+			insert("VARIABLE "+variable.Name+" FOR A WEEK", strings.ReplaceAll(query, "$__range", "7d"))
 		}
 	}
 	runCases(t, append(cases, all...))
