@@ -194,7 +194,9 @@ func CheckAddress(address string) error {
 // socketPath returns the path in a valid address.
 func socketPath(address string) (string, error) {
 	path := strings.TrimPrefix(address, unixPrefix)
-	if !filepath.IsAbs(path) || strings.ContainsRune(path, 0) {
+	// The plugin validates a pod's address, which is a Linux path even if the plugin runs on Windows.
+	isAbsolute := strings.HasPrefix(path, "/") || filepath.IsAbs(path)
+	if !isAbsolute || strings.ContainsRune(path, 0) {
 		return "", fmt.Errorf("CSI address %q is invalid: specify an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)", address)
 	}
 	if len(path) > maxPath {

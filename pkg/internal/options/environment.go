@@ -3,6 +3,9 @@ package options
 import (
 	"cmp"
 	"os"
+	"runtime"
+
+	"k8s.io/client-go/util/homedir"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
@@ -17,7 +20,7 @@ type Environment struct {
 	GOMAXPROCS   string
 	GOGC         string
 	GOMEMLIMIT   string
-	Home         string // HOME
+	Home         string // HOME, or on Windows the directory that kubectl uses in its place
 	InCluster    bool   // KUBERNETES_SERVICE_HOST is set
 	Hostname     string
 	// Of the service account: its namespace and the pod that its token is bound to.
@@ -49,6 +52,10 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 		otlpCertificate: cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), getenv("OTEL_EXPORTER_OTLP_CERTIFICATE")),
 		traceSampler:    getenv("OTEL_TRACES_SAMPLER"),
 		traceSamplerArg: getenv("OTEL_TRACES_SAMPLER_ARG"),
+	}
+	if runtime.GOOS == "windows" {
+		// Windows rarely sets HOME, so kubectl looks for its kubeconfig in several directories.
+		env.Home = homedir.HomeDir()
 	}
 	env.Hostname, _ = os.Hostname() // may be empty
 	env.AccountNamespace, env.AccountPod = process.ReadServiceAccount(accountDir)
