@@ -32,10 +32,17 @@ func TestStatus(t *testing.T) {
 		"a confirmed refusal":          {check: refusal, assumed: []string{"x"}, failure: failure("too small"), want: StatusBlocked},
 		"a refuted refusal":            {check: refusal, assumed: []string{"x"}, failure: failure("full"), want: StatusFailing, cause: "full"},
 		"another node left its work":   {record: left, failure: failure("full"), want: StatusBlocked, cause: "of node other"},
+		"another release has spelled the command": {
+			check:   Check{Result: CheckFailed, Cause: "too old: `kubectl patch as YAML`"},
+			assumed: []string{"x"},
+			failure: failure("too old: `kubectl patch as JSON`"),
+			want:    StatusBlocked,
+			cause:   "as YAML",
+		},
 	} {
 		x := Explainer{Reader: &lookup.Reader{}, Surroundings: &Surroundings{Running: CheckPassed, Assumed: tc.assumed}}
 		e := &Explanation{Answer: AnswerCreate, Checks: []Check{tc.check}, LastFailure: tc.failure}
-		if tc.check == refusal {
+		if tc.check.Result == CheckFailed {
 			e.Answer = AnswerRefuse
 		}
 		x.observeSidecar(e, x.sidecarHealth("", tc.record), tc.record)
