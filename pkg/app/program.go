@@ -118,5 +118,12 @@ func invocation(file string) string {
 	if isPlugin(file) {
 		return displayName(file)
 	}
+
+	// No way to quote a backslash suits all the shells of Windows. With forward slashes the path must
+	// be absolute, because cmd takes the slash in ./name for the start of an option.
+	hasBackslashes := filepath.ToSlash(file) != file
+	if absolute, err := filepath.Abs(file); hasBackslashes && err == nil {
+		file = filepath.ToSlash(absolute)
+	}
 	return hint.Word(file)
 }

@@ -121,7 +121,7 @@ func TestCopyMayBeAllThatKeepsAVolume(t *testing.T) {
 
 func TestCopyOfARetainedVolume(t *testing.T) {
 	t.Parallel()
-	const bind = `is allowed to have the data, bind the two with kubectl patch pv pv-data .*"value":"copy"`
+	const bind = `is allowed to have the data, bind the two with kubectl patch pv pv-data .*value: 'copy'`
 	deletionBegun := func(s *scene) {
 		metav1.SetMetaDataAnnotation(&s.pv.ObjectMeta, wellknown.AnnDeletionBegun, string(s.pv.Spec.ClaimRef.UID))
 	}

@@ -217,7 +217,7 @@ func (s *companyStory) comeBack(b *fixture.ClaimBuilder) {
 		switch {
 		case s.seen.boundPV(claim) != nil:
 			return true
-		case told("kubectl patch pv "+s.latest) && told(string(claim.UID)+`"`): // The command that binds has the UID.
+		case told("kubectl patch pv "+s.latest) && told(string(claim.UID)+"'"): // The command that binds has the UID.
 			bind()
 		case told(s.latest) && told("kubectl annotate --overwrite pv "):
 			exclude()

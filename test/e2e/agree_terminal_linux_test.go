@@ -87,9 +87,9 @@ func TestCommandsFitTheTerminal(t *testing.T) {
 		commands := 0
 		for text := range strings.Lines(output) {
 			text = strings.TrimRight(text, "\n")
-			if strings.Contains(text, "patch") || strings.Contains(text, `"claimRef"`) {
+			if strings.Contains(text, "patch") || strings.Contains(text, "/claimRef") {
 				commands++
-				expect(t, strings.Contains(text, "kubectl patch pv "+pv.Name) && strings.Contains(text, "]'"), "a whole command", text)
+				expect(t, strings.Contains(text, "kubectl patch pv "+pv.Name) && strings.Contains(text, `]"`), "a whole command", text)
 			}
 			isCommand := strings.Contains(text, "kubectl ") || strings.Contains(text, "csi-provisioner ")
 			expect(t, len(text) <= columns || isCommand, fmt.Sprint("at most ", columns, " columns"), text)

@@ -122,7 +122,7 @@ func TestUndoForAClaimOfAnotherNamespace(t *testing.T) {
 
 	ws := manual.NewWorkstation(t, c.World)
 	explained := strings.Join(strings.Fields(ws.Run("kubectl csi_provisioner explain pv/"+pv.Name)), " ")
-	note := regexp.MustCompile(`PVC ` + other.Namespace + `/moved in another namespace (.*?) before then: (kubectl .*?]')`).FindStringSubmatch(explained)
+	note := regexp.MustCompile(`PVC ` + other.Namespace + `/moved in another namespace (.*?) before then: (kubectl .*?]")`).FindStringSubmatch(explained)
 	deadline := pv.Status.LastPhaseTransitionTime.Add(24 * time.Hour).UTC().Format(time.RFC3339)
 	if note == nil || !strings.Contains(note[1], deadline) {
 		t.Fatalf("want the claim with the deadline %s and a command, got: %s", deadline, explained)

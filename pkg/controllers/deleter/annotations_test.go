@@ -116,7 +116,7 @@ func TestClaimOfAnyNameHoldsTheVolumeThatItAsksFor(t *testing.T) {
 				w.start()
 				w.pass(time.Hour)
 				w.wantCalls(tc.calls)
-				w.wantEvents(3*(1-tc.calls), "kubectl patch pv pv ", `"test","path":"/spec/claimRef/uid","value":"claim-pv"`, `"value":"restored"`)
+				w.wantEvents(3*(1-tc.calls), "kubectl patch pv pv ", "test, path: /spec/claimRef/uid, value: 'claim-pv'", "value: 'restored'")
 			})
 		})
 	}

@@ -5,7 +5,7 @@
 // Two rules keep those apart:
 //
 //   - A command is a Line, which can be made only of constants, valid names and quoted words
-//     (line.go).
+//     (line.go and patch.go).
 //   - The plugin presents a command as its advice only if this process has spelled it (spelled.go).
 //     Anybody can write the backquotes with which a command is marked in a sentence (this file).
 package hint
@@ -34,12 +34,20 @@ var markedCommand = regexp.MustCompile("`kubectl [^`]*`")
 // FindCommands returns where each marked command in the text begins and ends, whoever has written it.
 func FindCommands(text string) [][]int { return markedCommand.FindAllStringIndex(text, -1) }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+var (
+	plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+	// inertText has no character that a POSIX shell, cmd or PowerShell expands in double quotes.
+	inertText = regexp.MustCompile(`^[\pL\w @+=:,./~()-]+$`)
+)
 
-// Word returns text as one word of a shell command.
+// Word returns text as one word of a shell command. It prefers double quotes, because cmd has no
+// others. Unusual text gets the single quotes of a POSIX shell.
 func Word(text string) string {
-	if plainWord.MatchString(text) {
+	switch {
+	case plainWord.MatchString(text):
 		return text
+	case inertText.MatchString(text):
+		return `"` + text + `"`
 	}
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

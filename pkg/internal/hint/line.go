@@ -48,8 +48,8 @@ func (l Line) AddEach(format constant, names []string) Line {
 	return l.Add(constant(strings.Repeat(string(format), len(names))), names...)
 }
 
-// AddValue returns the command with a flag and its value at the end. The value can be any text, such
-// as a patch, and is quoted for the shell. flag includes what separates the two, as in " -p ".
+// AddValue returns the command with a flag and its value at the end. The value can be any text, and
+// is quoted for the shell. flag includes what separates the two, as in " --driver=".
 func (l Line) AddValue(flag constant, value string) Line {
 	return Line{text: l.text + string(flag) + Word(value)}
 }

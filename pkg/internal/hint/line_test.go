@@ -25,6 +25,28 @@ func TestOnlyValidNamesEnterACommand(t *testing.T) {
 	}
 }
 
+func TestWordPrefersDoubleQuotes(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"C:/Users/me/config":     `C:/Users/me/config`,
+		"C:/Users/RUNNER~1":      `"C:/Users/RUNNER~1"`,
+		"C:/Users/Zoë":           `"C:/Users/Zoë"`,
+		"C:/Program Files (x86)": `"C:/Program Files (x86)"`,
+		"":                       `''`,
+		"a %b%":                  `'a %b%'`,
+		"a !b":                   `'a !b'`,
+		"a $b":                   `'a $b'`,
+		"a `b`":                  "'a `b`'",
+		`a \b`:                   `'a \b'`,
+		`a "b"`:                  `'a "b"'`,
+		"a 'b":                   `'a '\''b'`,
+	} {
+		if got := Word(text); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 // The test is not parallel, because it resets the state of the process.
 func TestCommandsAreRememberedOnlyOnRequest(t *testing.T) {
 	spelled.commands = nil

@@ -3,6 +3,7 @@ package query
 import (
 	"bytes"
 	"encoding/json"
+	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -36,7 +37,8 @@ func (o *Base) givenConnection() connectionFlags {
 	}
 
 	flags := []string{
-		formatFlag("kubeconfig", o.Connection.Kubeconfig),
+		// Windows accepts forward slashes, which need no quotes in any shell.
+		formatFlag("kubeconfig", filepath.ToSlash(o.Connection.Kubeconfig)),
 		formatFlag("context", o.Connection.Context),
 		formatFlag("as", o.Connection.As),
 	}

@@ -60,17 +60,17 @@ func TestEveryFormatCarriesTheConnectionFlags(t *testing.T) {
 	t.Parallel()
 	a := advice{"Run " + hint.Plugin("status") + ".", CommandLineOf(hint.Spell(hint.PluginName + " status")), []string{"kubectl is missing", "/path", "a `word`", `"\/`}}
 	for format, want := range map[string]int{OutputTable: 3, OutputJSON: 2, OutputYAML: 2} {
-		o := withFlags(t, "--context=a  b", "-o", format)
+		o := withFlags(t, "--context=a;  b", "-o", format)
 		o.Program = "./plugin"
 		text, err := o.format(a, 0)
-		if err != nil || strings.Count(text, " status --context='a  b'") != want || strings.Count(text, "--context") != want {
+		if err != nil || strings.Count(text, " status --context='a;  b'") != want || strings.Count(text, "--context") != want {
 			t.Errorf("%s: want the flag in %d commands, got %v:\n%s", format, want, err, text)
 		}
 		if format != OutputJSON {
 			continue
 		}
 		var got advice
-		if err := json.Unmarshal([]byte(text), &got); err != nil || got.Next != "./plugin status --context='a  b'" || !slices.Equal(got.Others, a.Others) {
+		if err := json.Unmarshal([]byte(text), &got); err != nil || got.Next != "./plugin status --context='a;  b'" || !slices.Equal(got.Others, a.Others) {
 			t.Errorf("got %+v, %v", got, err)
 		}
 	}

@@ -169,7 +169,7 @@ func TestMisfitTellsHowToKeepTheDataFirst(t *testing.T) {
 	f, pv := recreated()
 	pv.Spec.Capacity = nil
 	first, _, _ := strings.Cut(decideAbout(f, pv).Cause.Error(), "recreate the PVC")
-	if !strings.Contains(first, "2030-01-01T01:00:00Z") || !strings.Contains(first, `"Retain"`) {
+	if !strings.Contains(first, "2030-01-01T01:00:00Z") || !strings.Contains(first, "Policy: Retain") {
 		t.Errorf("the Warning begins with %q", first)
 	}
 	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain

@@ -108,5 +108,5 @@ func set[T ~string | corev1.ObjectReference](path string, value T) operation {
 
 func jsonPatch(pvName string, patch []operation) hint.Line {
 	encoded, _ := json.Marshal(patch) // Its values are valid JSON.
-	return hint.Spell("kubectl patch pv %s --type=json", pvName).AddValue(" -p ", string(encoded))
+	return hint.Spell("kubectl patch pv %s", pvName).AddJSONPatch(string(encoded))
 }

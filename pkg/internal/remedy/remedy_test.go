@@ -13,6 +13,7 @@ import (
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -66,7 +67,11 @@ func paste(t *testing.T, command hint.Line, ref corev1.ObjectReference) (corev1.
 	}
 
 	for alternative := range strings.SplitSeq(hint.Bare(command), " || ") {
-		patch, err := jsonpatch.DecodePatch([]byte(strings.Split(alternative, "'")[1]))
+		asJSON, err := yaml.ToJSON([]byte(strings.Split(alternative, `"`)[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		patch, err := jsonpatch.DecodePatch(asJSON)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,8 @@ import (
 
 // Retain sets the reclaim policy Retain. A late paste keeps a volume that was meant to be deleted.
 func Retain(pvName string) hint.Line {
-	return hint.Spell(`kubectl patch pv %s -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'`, pvName)
+	// The patch is YAML, because the shells of Windows drop the double quotes of JSON.
+	return hint.Spell(`kubectl patch pv %s -p "spec: {persistentVolumeReclaimPolicy: Retain}"`, pvName)
 }
 
 // ExcludeVolume keeps a volume from being rebound. A late paste excludes it even if its PVC has got
