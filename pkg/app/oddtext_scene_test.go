@@ -1,9 +1,7 @@
 package app
 
 import (
-	"context"
 	"errors"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -249,40 +247,10 @@ func (s *shop) serve(t *testing.T) http.Handler {
 		}
 	}
 
-	return http.HandlerFunc(func(w http.ResponseWriter, raw *http.Request) {
-		request, err := fakeapi.Parse(raw)
-		var response *http.Response
-		switch {
-		case raw.URL.Path == "/version", request.Resource.Resource == "subjectaccessreviews":
-			w.Header().Set("Content-Type", "application/json")
-			_, _ = io.WriteString(w, `{"gitVersion":"v1.34.0","status":{"allowed":true}}`)
-			return
-		case err != nil:
-			response = request.Refuse(err)
-		case raw.Header.Get("Impersonate-User") != "" && request.Namespace != "shop":
-			response = request.Refuse(apierrors.NewForbidden(request.Resource.GroupResource(), "", errors.New("not in shop")))
-		default:
-			response = api.Serve(raw.Context(), request, upToDate{})
+	return api.Handler(func(header http.Header, request *fakeapi.Request) error {
+		if header.Get("Impersonate-User") != "" && request.Namespace != "shop" {
+			return apierrors.NewForbidden(request.Resource.GroupResource(), "", errors.New("not in shop"))
 		}
-
-		defer response.Body.Close()
-		w.Header().Set("Content-Type", response.Header.Get("Content-Type"))
-		w.WriteHeader(response.StatusCode)
-		_, _ = io.Copy(flushing{w}, response.Body) // A watch ends with an error.
+		return nil
 	})
 }
-
-// flushing sends each event of a watch at once.
-type flushing struct{ http.ResponseWriter }
-
-func (f flushing) Write(data []byte) (int, error) {
-	n, err := f.ResponseWriter.Write(data)
-	return n, errors.Join(err, http.NewResponseController(f.ResponseWriter).Flush())
-}
-
-// upToDate is the fakeapi.View of a client whose caches never lag.
-type upToDate struct{}
-
-func (upToDate) Cached(_ string, current int) int    { return current }
-func (upToDate) Await(context.Context, string) error { return nil }
-func (upToDate) Shown(string)                        {}
