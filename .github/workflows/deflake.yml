@@ -37,7 +37,7 @@ jobs:
       timeout-minutes: 340 # Less than the job's, so that there is time to upload the logs.
     - name: Upload the logs of a failure
       if: failure()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: logs-${{ matrix.name }}-${{ github.run_attempt }}
         path: |

@@ -31,7 +31,7 @@ jobs:
       timeout-minutes: 110 # Less than the job's, so that there is time to upload the logs.
     - name: Upload the logs of a failure
       if: failure()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: logs-race-${{ github.run_attempt }}
         path: |

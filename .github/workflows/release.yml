@@ -46,7 +46,7 @@ jobs:
         image="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/csi-provisioner"
         pushed=$(make push IMAGE="$image:$VERSION")
         printf 'image=%s\ndigest=%s\n' "$image" "${pushed##*@}" >>"$GITHUB_OUTPUT"
-    - uses: actions/upload-artifact@v4
+    - uses: actions/upload-artifact@v7
       with:
         name: dist
         path: dist
@@ -67,7 +67,7 @@ jobs:
       REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
       IMAGE: ${{ needs.build.outputs.image }}@${{ needs.build.outputs.digest }}
     steps:
-    - uses: actions/download-artifact@v5
+    - uses: actions/download-artifact@v8
       with:
         name: dist
         path: dist
@@ -85,7 +85,7 @@ jobs:
       uses: actions/attest-build-provenance@v3
       with:
         subject-path: dist/*
-    - uses: sigstore/cosign-installer@v4.0.0
+    - uses: sigstore/cosign-installer@v4.1.2
     - name: Sign the image and the checksums
       run: |
         cosign sign --yes --recursive "$IMAGE"

@@ -30,9 +30,33 @@ jobs:
       timeout-minutes: 110 # Less than the job's, so that there is time to upload the logs.
     - name: Upload the logs of a failure
       if: failure()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: logs-${{ matrix.target }}-${{ github.run_attempt }}
         path: /tmp/planted-*/*.log
+        if-no-files-found: ignore
+        retention-days: 14
+
+  fuzz:
+    name: make test-fuzz
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version: 1.26.x
+        check-latest: true
+        cache: false
+    - run: make test-fuzz
+      timeout-minutes: 110 # Less than the job's, so that there is time to upload the inputs.
+    - name: Upload the inputs of a failure
+      if: failure()
+      uses: actions/upload-artifact@v7
+      with:
+        name: inputs-test-fuzz-${{ github.run_attempt }}
+        path: "**/testdata/fuzz"
         if-no-files-found: ignore
         retention-days: 14

@@ -1,6 +1,6 @@
 name: Test
 
-# Each push runs verify, test and image. The other jobs run once, in the merge queue, and for a release.
+# Each push runs verify, test, image and plugin. The other jobs run once, in the merge queue, and for a release.
 on:
   push:
     branches: [main]
@@ -54,7 +54,7 @@ jobs:
       timeout-minutes: 80 # Less than the job's, so that there is time to upload the logs.
     - name: Upload the logs of a failure
       if: failure()
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: logs-${{ matrix.target }}-${{ github.run_attempt }}
         path: |
@@ -75,6 +75,30 @@ jobs:
     - run: make image VERSION=v0.0.0-test IMAGE=csi-provisioner:test
     - name: Start the image
       run: test "$(docker run --rm --pull=never csi-provisioner:test --version)" = '/csi-provisioner v0.0.0-test'
+
+  # On Linux, `make test` includes this test.
+  plugin:
+    name: the plugin on ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-latest, macos-latest]
+    defaults:
+      run:
+        shell: bash
+    steps:
+    - name: Keep the line endings of the scripts and manifests
+      run: git config --global core.autocrlf false
+    - uses: actions/checkout@v5
+      with:
+        persist-credentials: false
+    - uses: actions/setup-go@v6
+      with:
+        go-version: 1.26.x
+        check-latest: true
+    - run: hack/go.sh test -vet=off -timeout=20m -v ./test/plugin
 
   official-releases:
     name: make demo without conda (${{ matrix.kubernetes || 'default' }})
@@ -105,7 +129,7 @@ jobs:
   # A required check must exist both for a pull request and in the merge queue, whose jobs differ.
   passed:
     if: always()
-    needs: [make, image, official-releases]
+    needs: [make, image, plugin, official-releases]
     runs-on: ubuntu-24.04
     timeout-minutes: 5
     steps:
