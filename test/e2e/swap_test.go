@@ -328,7 +328,7 @@ func TestSwapWithKustomize(t *testing.T) {
 	}, func(ws *manual.Workstation) {
 		ws.Save(componentPage, "my-driver/kustomization.yaml")
 		ws.Run(ws.Command(componentPage, "kubectl apply -k"))
-	}, "kubectl apply -f .* # the driver")
+	}, "kubectl apply -f MANIFESTS")
 }
 
 // installChart installs testdata/chart from a file with these values.
