@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -111,14 +112,24 @@ func secretsOf(req any) secrets {
 		if len(trimmed) < minSecret {
 			continue
 		}
-		all = append(all, []byte(trimmed))
+		all = append(all, withURLForms(trimmed)...)
 		for _, part := range append(partsOf(trimmed), trimmed) {
 			if len(part) >= minPart {
-				all = append(append(all, []byte(part)), base64Of(part)...)
+				all = append(append(all, withURLForms(part)...), base64Of(part)...)
 			}
 		}
 	}
 	return all
+}
+
+// withURLForms returns the text, and how the query and the path of a URL spell it. Decoding alone would miss those
+// forms after a broken escape such as "%4", which takes their first characters for its own.
+func withURLForms(text string) [][]byte {
+	var forms [][]byte
+	for _, form := range slices.Compact([]string{text, url.PathEscape(text), url.QueryEscape(text)}) {
+		forms = append(forms, []byte(form))
+	}
+	return forms
 }
 
 // partsOf returns the parts of a secret that an error may quote: its lines or, for JSON, its strings and their lines.

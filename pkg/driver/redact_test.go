@@ -260,13 +260,15 @@ func TestRedactOverlap(t *testing.T) {
 func FuzzRedact(f *testing.F) {
 	f.Add("hunter2-hunter2", "text")
 	f.Add(`a"b\c%41+d`, `\n%25+`)
+	f.Add("0%00+0", "%0") // The broken escape takes the first character of the URL-encoded secret.
+	f.Add("face to/face+1", "100%")
 	f.Fuzz(func(t *testing.T, secret, around string) {
 		hidden := secretsOf(withSecret(secret))
 		if len(hidden) == 0 {
 			return
 		}
 		secret = strings.TrimSpace(secret)
-		for _, text := range []string{secret, strconv.Quote(secret), marshal(t, []string{strings.ToValidUTF8(secret, "")}), url.QueryEscape(secret)} {
+		for _, text := range []string{secret, strconv.Quote(secret), marshal(t, []string{strings.ToValidUTF8(secret, "")}), url.QueryEscape(secret), url.PathEscape(secret)} {
 			if text != secret && strings.ToValidUTF8(secret, "") != secret {
 				continue
 			}
