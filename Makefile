@@ -224,6 +224,18 @@ deflake: build cluster-binaries ## the tests that changed since SINCE=<revision>
 test-planted: cluster-binaries ## plants faults one at a time, and names the test that catches each; FAULTS= selects some
 	@$(RUN_GO) run ./test/planted $(FAULTS)
 
+.PHONY: test-fuzz
+FUZZTIME ?= 1m
+test-fuzz: ## fuzzes each Fuzz function for FUZZTIME (default: 1m), and saves a failing input in the package's testdata/fuzz
+	@# go fuzzes only one function at a time.
+	@grep -r -o --include='*_test.go' '^func Fuzz[[:alnum:]_]*' cmd hack pkg test | sort | { failed=; \
+		while IFS=': ' read -r file _ name; do \
+			echo "$$name in $$file"; \
+			$(RUN_GO) -C "$$(dirname "$$file")" test -vet=off -run='^$$' -fuzz="^$$name\$$" -fuzztime='$(FUZZTIME)' </dev/null || failed="$$failed $$name"; \
+		done; \
+		[ -z "$$failed" ] || { echo "Failed:$$failed"; exit 1; }; \
+	}
+
 .PHONY: test-versions
 test-versions: ## integration and end-to-end tests on Kubernetes 1.29, 1.31, 1.34, 1.37 and 1.38; VERSIONS= selects some
 	@hack/test-versions.sh $(TESTARGS)
