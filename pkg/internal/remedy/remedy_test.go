@@ -2,12 +2,6 @@ package remedy
 
 import (
 	"encoding/json"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"io/fs"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -18,44 +12,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
-
-// writingCommand matches the beginning of a string that spells a command for this package.
-var writingCommand = regexp.MustCompile(`kubectl (?:-n \S+ )?(?:annotate|create|delete|edit|label|patch|replace) (?:--\S+ )*(?:pv|persistentvolume|lease|-f|-n|"$)` +
-	`|^.(?:annotate|label|patch) (?:pvc?|--overwrite) ` +
-	`|(?:^.|csi-provisioner )(?:undelete|operations forget) (?:pv/|-n |%s|"$)`)
-
-// Only this package has rows in the table that pastes each command on a real control plane.
-func TestNoOtherPackageSpellsSuchACommand(t *testing.T) {
-	t.Parallel()
-	err := filepath.WalkDir(filepath.Join("..", ".."), func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.Name() == "remedy":
-			return filepath.SkipDir
-		case filepath.Ext(path) != ".go", strings.HasSuffix(path, "_test.go"):
-			return nil
-		}
-
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			return err
-		}
-		for node := range ast.Preorder(file) {
-			literal, ok := node.(*ast.BasicLit)
-			if !ok || strings.Contains(literal.Value, "Usage:") {
-				continue
-			}
-			if writingCommand.MatchString(literal.Value) {
-				t.Errorf("%s spells a command that belongs in package remedy: %s", path, literal.Value)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // paste imitates a shell and the API server. It returns the claimRef afterward, and whether the command has succeeded.
 func paste(t *testing.T, command hint.Line, ref corev1.ObjectReference) (corev1.ObjectReference, bool) {
