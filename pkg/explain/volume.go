@@ -3,6 +3,8 @@ package explain
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -14,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -117,6 +120,7 @@ func (x *Explainer) volumeFacts(
 		IgnoreDelays: x.runsExternalProvisioner(),
 		KeepsWorking: x.relatedObjects(ctx, metav1.NamespaceAll).KeepsWorking(pv),
 	}
+	facts.Objects.AttachmentsOf = x.cachedAttachments
 
 	facts.Records, recordsErr = x.operationRecords(ctx)
 	if found, ok := waits.RecordOf(pv, facts.Records); ok {
@@ -140,13 +144,21 @@ func (x *Explainer) volumeFacts(
 	return facts, record, recordsErr
 }
 
+// cachedAttachments returns the volume's VolumeAttachments sorted by name, because messages name the
+// first one.
+func (x *Explainer) cachedAttachments(pvName string) []*storagev1.VolumeAttachment {
+	attachments := slices.Clone(x.Reader.Cache.AttachmentsOf(pvName))
+	query.Sort(attachments, func(a, b *storagev1.VolumeAttachment) int { return strings.Compare(a.Name, b.Name) })
+	return attachments
+}
+
 // readAttachments reads the volume's VolumeAttachments from the API server, because the cache does
 // not keep their status. With an error, it returns those that it has read so far.
 func (x *Explainer) readAttachments(
 	ctx context.Context, pv *corev1.PersistentVolume,
 ) ([]*storagev1.VolumeAttachment, error) {
 	var attachments []*storagev1.VolumeAttachment
-	for _, cached := range x.Reader.Cache.AttachmentsOf(pv.Name) {
+	for _, cached := range x.cachedAttachments(pv.Name) {
 		// The sidecar's role may allow list but not get.
 		byName := locate.Named("volumeattachments", cached.Name)
 		list := x.Reader.Client.StorageV1().VolumeAttachments().List

@@ -136,9 +136,9 @@ func (s *snapshot) listNotes(volumes []*volume, driverName string) []string {
 	if driverName != "" && s.drivers[driverName] == nil {
 		notes = append(notes, fmt.Sprintf("No PersistentVolume belongs to driver %q.", driverName))
 	}
-	for _, namespace := range s.namespaces {
-		if namespace.err != nil {
-			cause := waits.Unreadable("get namespaces", namespace.err)
+	for _, name := range slices.Sorted(maps.Keys(s.namespaces)) {
+		if err := s.namespaces[name].err; err != nil {
+			cause := waits.Unreadable("get namespaces", err)
 			notes = append(notes, "PVCs in a namespace that is being deleted may be missing: "+cause+".")
 			break
 		}

@@ -5,6 +5,7 @@ package status
 // permissions, its Leases and its events.
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -122,12 +123,13 @@ func (d *driver) currentRecordFailure(lastRecordWrite time.Time) *corev1.Event {
 }
 
 // lastRecordFailure returns the newest OperationNotRecorded event on one of the driver's PVCs, or
-// nil if there is none.
+// nil if there is none. Timestamps have whole seconds, so the message decides between equal ones.
 func (d *driver) lastRecordFailure() *corev1.Event {
 	var last *corev1.Event
 	for _, events := range d.events {
 		for _, event := range events {
-			isNewer := last == nil || last.LastTimestamp.Before(&event.LastTimestamp)
+			isNewer := last == nil ||
+				cmp.Or(event.LastTimestamp.Compare(last.LastTimestamp.Time), cmp.Compare(last.Message, event.Message)) > 0
 			if event.Reason == "OperationNotRecorded" && isNewer && d.isAboutOwnClaim(event) {
 				last = event
 			}

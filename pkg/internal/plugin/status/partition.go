@@ -4,6 +4,8 @@ package status
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -38,18 +40,17 @@ func partitionByDriver(snap *snapshot, v view) (byName drivers, claimsNotCSI int
 	byName = drivers{}
 
 	// The PersistentVolumes come first, because NoteVolume learns from them which provisioners
-	// aren't CSI drivers.
-	for _, pv := range snap.pvs {
+	// aren't CSI drivers. Both kinds are sorted, because a message may quote the first of several
+	// objects, and must not change from run to run.
+	for _, pvName := range slices.Sorted(maps.Keys(snap.pvs)) {
+		pv := snap.pvs[pvName]
 		snap.NoteVolume(pv)
 		if name := locate.VolumeDriver(pv); name != locate.NoDriver {
 			byName.getOrAdd(name, snap, v).addVolume(pv)
 		}
 	}
 
-	for _, claim := range snap.claims {
-		if !waits.ClaimWaits(claim) {
-			continue
-		}
+	for _, claim := range waits.SortedClaims(snap.claims, waits.ClaimWaits) {
 		name, isCSI := snap.driverOf(claim)
 		if isCSI {
 			byName.getOrAdd(name, snap, v).addWaitingClaim(claim)

@@ -67,7 +67,13 @@ func (s *snapshot) reportedVolumes(v view) []volumeReport {
 		})
 	}
 	query.Sort(reports, func(a, b volumeReport) int {
-		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(a.Volume, b.Volume), cmp.Compare(a.Message, b.Message))
+		return cmp.Or(
+			b.Time.Compare(a.Time),
+			cmp.Compare(a.Volume, b.Volume),
+			cmp.Compare(a.Message, b.Message),
+			cmp.Compare(a.Driver, b.Driver),
+			cmp.Compare(a.Reason, b.Reason),
+		)
 	})
 	return reports
 }

@@ -3,6 +3,7 @@ package waits
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -129,6 +130,18 @@ func KeyOf(object metav1.Object) types.NamespacedName {
 // compareKeys orders objects by namespace, and then by name.
 func compareKeys(a, b types.NamespacedName) int {
 	return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
+}
+
+// SortedClaims returns the PVCs for which keep is true, sorted by namespace and name.
+func SortedClaims(claims Claims, keep func(*corev1.PersistentVolumeClaim) bool) []*corev1.PersistentVolumeClaim {
+	var kept []*corev1.PersistentVolumeClaim
+	for _, claim := range claims {
+		if keep(claim) {
+			kept = append(kept, claim)
+		}
+	}
+	slices.SortFunc(kept, func(a, b *corev1.PersistentVolumeClaim) int { return compareKeys(KeyOf(a), KeyOf(b)) })
+	return kept
 }
 
 // filter returns a new slice with the items for which keep is true, or nil if there are none.

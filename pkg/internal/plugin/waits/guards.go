@@ -67,10 +67,8 @@ func (l Lists) Objects(settings provisioning.Settings, perNode bool, now time.Ti
 // keyed by the name of that PersistentVolume.
 func (l Lists) unboundClaimsByVolume() map[string][]*corev1.PersistentVolumeClaim {
 	byVolume := map[string][]*corev1.PersistentVolumeClaim{}
-	for _, claim := range l.Claims {
-		if guard.AsksByName(claim) {
-			byVolume[claim.Spec.VolumeName] = append(byVolume[claim.Spec.VolumeName], claim)
-		}
+	for _, claim := range SortedClaims(l.Claims, guard.AsksByName) {
+		byVolume[claim.Spec.VolumeName] = append(byVolume[claim.Spec.VolumeName], claim)
 	}
 	return byVolume
 }

@@ -2,7 +2,9 @@ package waits
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,7 +67,9 @@ func HeldSpace(
 ) string {
 	var size resource.Quantity
 	count := 0
-	for _, pv := range pvs {
+	// The sum has the unit of its first term, so the order must not be random.
+	for _, name := range slices.Sorted(maps.Keys(pvs)) {
+		pv := pvs[name]
 		if !settings.OursPV(pv) {
 			continue
 		}
