@@ -41,8 +41,13 @@ type simulation struct {
 
 func simulate(t *testing.T, changes ...change) *simulation {
 	t.Helper()
-	w := newWorld(changes...)
-	s := &simulation{t: t, world: w, server: fakeapi.New(w.class), objects: map[string]fakeapi.Object{}}
+	return simulateOn(t, fakeapi.New(), newWorld(changes...))
+}
+
+// simulateOn is like simulate for a server that the caller has made, which must be empty.
+func simulateOn(t *testing.T, server *fakeapi.Server, w *world) *simulation {
+	t.Helper()
+	s := &simulation{t: t, world: w, server: server, objects: map[string]fakeapi.Object{}}
 	s.server.Tracker().OnChange = func(o fakeapi.Object, removed bool) {
 		key := fmt.Sprintf("%T/%s", o, o.GetName())
 		if s.objects[key] = o; removed {
@@ -56,6 +61,8 @@ func simulate(t *testing.T, changes ...change) *simulation {
 		}
 		add(s, namespace)
 	}
+	add(s, w.class)
+	add(s, w.others...)
 	add(s, w.pvs...)
 	add(s, slices.Collect(maps.Values(w.claims))...)
 	add(s, w.pods...)

@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -38,6 +39,7 @@ type world struct {
 	pods   []*corev1.Pod
 	sets   []*appsv1.StatefulSet
 	quotas []*corev1.ResourceQuota
+	others []fakeapi.Object
 	// errs are the responses to requests such as "list pods".
 	errs         map[string]error
 	binderIsDown bool
