@@ -43,7 +43,7 @@ func (b build) plant() ([]fault, error) {
 		return nil, fmt.Errorf("the build does not list its guards, and says %q", out)
 	}
 	faults := slices.Clone(otherFaults)
-	for _, f := range coreFaults {
+	for _, f := range slices.Concat(coreFaults, pluginFaults) {
 		faults = append(faults, fault{name: f.name, suites: []suite{f.catcher}})
 	}
 	for name := range strings.FieldsSeq(string(out)) {
@@ -65,7 +65,7 @@ func faultySources() (overlay, error) {
 			}
 		}
 	}
-	for _, f := range coreFaults {
+	for _, f := range slices.Concat(coreFaults, pluginFaults) {
 		if err := sources.edit(f); err != nil {
 			return nil, fmt.Errorf("%s: %w", f.name, err)
 		}
@@ -127,7 +127,7 @@ func (o overlay) edit(f coreFault) error {
 		return err
 	}
 	if found := strings.Count(text, f.anchor); found != 1 {
-		return fmt.Errorf("%s has %q %d times, want once: bring test/planted/core.go up to date", f.file, f.anchor, found)
+		return fmt.Errorf("%s has %q %d times, want once: bring the fault in test/planted up to date", f.file, f.anchor, found)
 	}
 	code := strings.NewReplacer("$ON", fmt.Sprintf("(plantedFault == %q)", f.name), "$ANCHOR", f.anchor).Replace(f.code)
 	o[f.file] = strings.Replace(text, f.anchor, code, 1)
