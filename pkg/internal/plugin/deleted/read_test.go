@@ -337,9 +337,8 @@ func TestRestartTakesNoStepAfterAFailedRead(t *testing.T) {
 				}
 				return nil
 			})
-			if gist := s.run(command); len(s.changes) != steps {
-				t.Errorf("%s fails after %d writes, but the result is: %s", read, steps, gist)
-			}
+			s.checkRun(command, "exit 1 .* while waiting for the API server: .*etcd is down | after "+
+				strings.Join(undisturbed.changes[:steps], ", "))
 		}
 	}
 }
