@@ -45,6 +45,8 @@ var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
 
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
+var firstLists = only("pkg/cluster", "TestOnlyTheFirstListsOfACentralSidecarArePlain")
+
 var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
 var (
@@ -265,7 +267,21 @@ var featureFaults = []coreFault{
 		"pkg/cluster/shortclaim.go", "value, ok := m[key]; ok", `$ANCHOR && !($ON && value == "")`,
 	},
 
-	// Watches.
+	// Lists and watches.
+	{
+		"StalePVCList", only(e2e, "TestStaleFirstListErasesNothing"),
+		"pkg/cluster/catchup.go", "i.pvs.startsFromWatchCache = true", "$ANCHOR; i.claims.startsFromWatchCache = $ON",
+	},
+	{"NodesListPlainly", firstLists, "pkg/cluster/informers.go", "c.startsWithPlainList = !c.fromWatchCache", "$ANCHOR || $ON"},
+	{"EveryListPlain", firstLists, "pkg/cluster/firstlist.go", "c.startsWithPlainList = false", skipped},
+	{
+		"FirstListUnlimited", only("pkg/cluster", "TestFailedFirstListFallsBackToStreaming"),
+		"pkg/cluster/firstlist.go", "c.reader.canFallBack = true", skipped,
+	},
+	{
+		"LaterListsLimited", only("pkg/cluster", "TestLimitsOfTheFirstListDoNotStopAnOldCluster"),
+		"pkg/cluster/firstlist.go", "c.reader.canFallBack = false", skipped,
+	},
 	{
 		"StreamingListDistrusted", only("pkg/cluster", "TestStreamingListEndsTheDistrust"),
 		"pkg/cluster/listwatch.go", "c.distrusted.Store(false)\n\t} else", "if !$ON { c.distrusted.Store(false) } } else",
