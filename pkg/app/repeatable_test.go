@@ -148,14 +148,8 @@ func (s *shop) addCopy(original fakeapi.Object, i int) {
 func answersInCrowdedShop(t *testing.T, commands []string, socket string) (answers []string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := newCrowdedShop()
-		for _, object := range s.objects {
-			if event, ok := object.(*corev1.Event); ok {
-				event.Labels = map[string]string{"type": event.Type, "reason": event.Reason, "involvedObject.kind": event.InvolvedObject.Kind}
-			}
-		}
 		listener := bufconn.Listen(1 << 16)
-		server := &http.Server{Handler: s.serve(t)}
+		server := &http.Server{Handler: newCrowdedShop().serve(t)}
 		go server.Serve(listener) //nolint:errcheck // It ends with an error when it is closed.
 		defer server.Close()
 		transport := &http.Transport{
@@ -228,15 +222,6 @@ func (n unevenNetwork) RoundTrip(request *http.Request) (*http.Response, error) 
 	}
 	if n.user == "tenant" {
 		request.Header.Set("Impersonate-User", n.user)
-	}
-
-	// fakeapi doesn't know these fields of an event, so each event has them as labels too.
-	parameters := request.URL.Query()
-	selector := parameters.Get("fieldSelector")
-	if field, _, _ := strings.Cut(selector, "="); slices.Contains([]string{"type", "reason", "involvedObject.kind"}, field) {
-		parameters.Del("fieldSelector")
-		parameters.Set("labelSelector", selector)
-		request.URL.RawQuery = parameters.Encode()
 	}
 	return n.next.RoundTrip(request)
 }

@@ -97,6 +97,9 @@ func (r *Request) selects(object Object) bool {
 	values := fields.Set{"metadata.name": object.GetName(), "metadata.namespace": object.GetNamespace()}
 	if event, ok := object.(*corev1.Event); ok {
 		values["involvedObject.uid"] = string(event.InvolvedObject.UID)
+		values["involvedObject.kind"] = event.InvolvedObject.Kind
+		values["reason"] = event.Reason
+		values["type"] = event.Type
 	}
 	inNamespace := r.Namespace == "" || r.Namespace == object.GetNamespace()
 	return inNamespace && r.labels.Matches(labels.Set(object.GetLabels())) && r.fields.Matches(values)
