@@ -178,6 +178,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 	leaderWith := func(args ...string) change {
 		return all(noDelay, sidecarPod("storage/leader", append(args, elected)...), ourLease)
 	}
+	tenantLeader := all(sidecarPod("tenant/leader", elected, aDay), leaderLease("tenant/leader"+ourSuffix))
 	nextLacksFlag := func(kind string) change {
 		return all(noDelay, sidecarPod("storage/one", aDay), probed, inWorkload(kind, "--http-endpoint=:8080"))
 	}
@@ -185,11 +186,27 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 	probing := func(edit func(*corev1.Probe)) change {
 		return all(sidecarPod("storage/one"), probed, onLast(func(p *corev1.Pod) { edit(p.Spec.Containers[0].ReadinessProbe) }))
 	}
+	naming := func(drivers ...string) change {
+		return onLast(func(p *corev1.Pod) { p.Spec.Containers[1].Args = drivers })
+	}
+	unnamed := func(key string) change { return all(sidecarPod(key), probed, naming()) }
+	otherClass := with(fixture.Class("other").Provisioner(otherDriver).Obj())
+	registered := with(&storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}})
 	// This sidecar doesn't name its driver, and the cluster has two.
-	nameless := all(
-		with(fixture.Class("other").Provisioner(otherDriver).Obj()),
-		sidecarPod("storage/one"), probed, onLast(func(p *corev1.Pod) { p.Spec.Containers[1].Args = nil }),
-	)
+	nameless := all(otherClass, unnamed("storage/one"))
+	// Only the sidecar of the other driver has a delay.
+	twoInOnePod := onLast(func(p *corev1.Pod) {
+		other := *p.Spec.Containers[0].DeepCopy()
+		other.Name = "other-provisioner"
+		other.Args = append(other.Args, aDay, "--csi-address=/"+otherDriver+"/csi.sock")
+		p.Spec.Containers[0].Args = append(p.Spec.Containers[0].Args, "--csi-address=/"+driverName+"/csi.sock")
+		p.Spec.Containers = append(p.Spec.Containers, other)
+	})
+	// Nothing but the PV names the driver, and the PV has a copy of the delay.
+	classless := all(onVolume(wellknown.AnnDeleteDelay, "24h"), func(w *world) {
+		w.class.Provisioner = otherDriver
+		w.pv.Spec.StorageClassName = "gone"
+	})
 	fromConfigMap := all(
 		with(&corev1.ConfigMap{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "settings"},
@@ -255,7 +272,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 
 		"the sidecar may serve either driver": {world: nameless, want: unenforced},
 		"only this driver has a CSIDriver": {
-			world: all(nameless, with(&storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}})),
+			world: all(nameless, registered),
 			seen:  "active delay=0s ours", want: safe,
 		},
 		"only this driver is on a node": {
@@ -265,6 +282,40 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		"the other driver has a leader": {
 			world: all(nameless, ofOtherDriver(leaderLease("kube-system/old"))),
 			seen:  "active delay=0s ours", want: safe,
+		},
+		"a hidden workload may serve this driver": {
+			world: all(nameless, registered), forbidden: []string{"list deployments"}, want: unenforced,
+		},
+		"either of two sidecars may serve it": {world: all(nameless, unnamed("storage/two"), registered), want: unenforced},
+		"both serve the only driver": {
+			world: all(unnamed("storage/one"), unnamed("storage/two")),
+			seen:  "active delay=0s ours", want: safe,
+		},
+		"a second driver may be hidden": {world: unnamed("storage/one"), forbidden: []string{"list csidrivers"}, want: unenforced},
+		"the pod names both drivers":    {world: all(nameless, naming(driverName, otherDriver)), want: unenforced},
+		"its record is of the other driver": {
+			world: all(otherClass, registered, unnamed("storage/leader"), recordOf(otherDriver)), want: unenforced,
+		},
+		"its record is of an unknown driver": {world: all(unnamed("storage/leader"), recordOf(otherDriver)), want: unenforced},
+		"a nameless probe beside the original's Lease": {
+			world: all(unnamed("storage/one"), leaderLease("kube-system/old")),
+			seen:  "active original rival", want: ignored,
+		},
+		"the original serves a driver without a class": {
+			world: all(classless, sidecarPod("storage/one"), originalImage),
+			seen:  "delay=0s original", want: ignored,
+		},
+		"the pod has a sidecar for each driver": {
+			world: all(noDelay, otherClass, sidecarPod("storage/leader", elected), twoInOnePod, ourLease),
+			seen:  "active delay=0s ours", want: undelayed,
+		},
+		"the other driver's pod is named like our leader": {
+			world: all(noDelay, ofOtherDriver(sidecarPod("storage/leader", elected, aDay)), leaderLease("unseen/leader"+ourSuffix)),
+			seen:  "active ours", want: flagIsUnseen,
+		},
+		"the other driver's leader is named like ours": {
+			world: all(noDelay, ofOtherDriver(sidecarPod("storage/leader", elected, aDay), ourLease), ourLease),
+			seen:  "active ours", want: flagIsUnseen,
 		},
 
 		"a tenant's Lease beside our leader": {
@@ -279,11 +330,8 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 			world: all(sidecarPod("guest/leader", elected, "--kubeconfig=/etc/guest"), leaderLease("guest/leader"+ourSuffix)),
 			seen:  "active ours", want: safe,
 		},
-		"a tenant's probe": {world: all(sidecarPod("tenant/one", aDay), probed), seen: "active", want: unenforced},
-		"a tenant's leader": {
-			world: all(sidecarPod("tenant/leader", elected, aDay), leaderLease("tenant/leader"+ourSuffix)),
-			seen:  "active rival", want: unenforced,
-		},
+		"a tenant's probe":  {world: all(sidecarPod("tenant/one", aDay), probed), seen: "active", want: unenforced},
+		"a tenant's leader": {world: tenantLeader, seen: "active rival", want: unenforced},
 		"a tenant's Lease beside the original": {
 			world: all(sidecarPod("storage/one"), originalImage, leaderLease("tenant/leader"+ourSuffix)),
 			seen:  "active original rival", want: ignored,
@@ -292,7 +340,38 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 			world: all(leaderWith(), sidecarPod("a-tenant/leader", aDay, "--volume-name-prefix=tenant")),
 			seen:  "active delay=0s ours", want: undelayed,
 		},
+		"a tenant's leader beside ours": {
+			world: all(leaderWith(), tenantLeader),
+			seen:  "active delay=0s ours", want: undelayed,
+		},
+		"a tenant's leader beside the original": {
+			world: all(sidecarPod("storage/one"), originalImage, tenantLeader),
+			seen:  "delay=0s original", want: ignored,
+		},
+		"a denied sidecar has taken the lead": {
+			world: all(sidecarPod("storage/standby", elected), sidecarPod("tenant/leader", elected, "--leader-election-namespace=storage"), ourLease),
+			seen:  "active rival", want: unenforced,
+		},
+		"a copy in kube-system hides no Lease there": {
+			world: all(ourLeader, leaderLease("kube-system/old"), sidecarPod("kube-system/copy", elected)),
+			seen:  "active original rival", want: ignored,
+		},
+		"a tenant's pod hides no Lease that it claims": {
+			world: all(ourLeader, leaderLease("unseen/old"), sidecarPod("tenant/old", elected, "--leader-election-namespace=unseen")),
+			seen:  "active original rival", want: ignored,
+		},
+		"a namesake hides no Lease of a real sidecar": {
+			world: all(
+				ourLeader, sidecarPod("storage/old", elected, "--leader-election-namespace=shared"), leaderLease("shared/old"),
+				sidecarPod("shared/old", elected),
+			),
+			seen: "active original rival", want: ignored,
+		},
 
+		"the reviews are forbidden": {
+			world: leaderWith(aDay), forbidden: []string{"create subjectaccessreviews"},
+			seen: "active delay=24h0m0s ours", want: safe,
+		},
 		"the Leases are hidden": {world: ourLeader, forbidden: []string{"list leases"}, seen: "delay=0s", want: unenforced},
 		"the pods are hidden":   {world: leaderWith(aDay), forbidden: []string{"list pods"}, seen: "active ours", want: flagIsUnseen},
 		"only its namespace is visible": {

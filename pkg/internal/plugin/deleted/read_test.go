@@ -2,6 +2,7 @@ package deleted
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -20,9 +22,10 @@ import (
 )
 
 const (
-	listOfPVs    = "list persistentvolumes"
-	listOfClaims = "list persistentvolumeclaims in team"
-	patchOfV     = "patch persistentvolumes v"
+	listOfPVs     = "list persistentvolumes"
+	listOfClaims  = "list persistentvolumeclaims in team"
+	listOfClasses = "list storageclasses"
+	patchOfV      = "patch persistentvolumes v"
 )
 
 func remove(s *simulation, o fakeapi.Object) {
@@ -91,6 +94,7 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 		}
 		return nil
 	}
+	conflict := apierrors.NewConflict(corev1.Resource("persistentvolumes"), "v", errors.New("it has changed"))
 	onlyAttached := all(noDelay, attached)
 	detach := func(s *simulation) { remove(s, s.world.attachments["v"][0]) }
 
@@ -102,9 +106,9 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 		"the delay is shortened": {all(), delayBecomes("1m"), mayBeGone + "its delete delay ended .*"},
 		"the delay is extended":  {all(), delayBecomes("48h"), safe},
 		"the class cannot be read again": {
-			all(), failing("list storageclasses", 2, errUnavailable), mayBeGone + "its delete delay cannot be confirmed: .*",
+			all(), failing(listOfClasses, 2, errUnavailable), mayBeGone + "its delete delay cannot be confirmed: .*",
 		},
-		"Retain needs no class": {retained, failing("list storageclasses", 2, errUnavailable), safe},
+		"Retain needs no class": {retained, failing(listOfClasses, 2, errUnavailable), safe},
 		"the write is too late": {
 			phase(corev1.VolumeReleased, 24*time.Hour-10*time.Second), slowWrite, mayBeGone + "its delete delay ended .*",
 		},
@@ -123,6 +127,12 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 			}),
 			safe,
 		},
+		"the PV keeps changing": {all(), failing(patchOfV, 1, conflict), "exit 1 failed | failed: .*it has changed.*"},
+		"the PV is removed": {
+			all(), beforeWrite(func(s *simulation) { remove(s, s.pv("v")) }),
+			"exit 1 failed | failed: the PersistentVolume has just been deleted.*",
+		},
+		"the write fails": {all(), failing(patchOfV, 1, errUnavailable), "exit 1 failed | failed: .*may still be deleted.*"},
 
 		"the volume stays attached": {onlyAttached, beforeWrite(func(*simulation) {}), safe},
 		"the volume is detached":    {onlyAttached, beforeWrite(detach), detached},
@@ -163,13 +173,31 @@ func TestDoubtThatCannotBeRecordedIsAdmitted(t *testing.T) {
 func TestUnconfirmedDelayChangesTheAdvice(t *testing.T) {
 	t.Parallel()
 	recreated := all(ourLeader, second, boundTo("data"), pod("db", "data"))
-	s := serve(t, recreated, failing("list storageclasses", 2, errUnavailable))
+	s := serve(t, recreated, failing(listOfClasses, 2, errUnavailable))
 	s.run("undelete data -n team")
 
 	const want = "cannot be replaced automatically: the old data may be gone"
 	if output := oneLine(onScreen(s.answer, false)); !strings.Contains(output, want) {
 		t.Errorf("the output lacks the words %q: %s", want, output)
 	}
+}
+
+// A redeployment would give an empty volume to the PVC whose name was mistyped.
+func TestWrongNameChangesTheAdvice(t *testing.T) {
+	t.Parallel()
+	for command, want := range map[string]bool{"undelete pv/v": true, "undelete pv/v pv/typo": false} {
+		s := serve(t, ourLeader)
+		s.run(command)
+		if output := onScreen(s.answer, false); strings.Contains(output, "Redeploy") != want {
+			t.Errorf("%s should advise a redeployment: %t, but prints:\n%s", command, want, output)
+		}
+	}
+}
+
+func TestPVCThatCannotBeCreatedIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	s := serve(t, ourLeader, failing("create persistentvolumeclaims in team", 1, errUnavailable))
+	s.checkRun("undelete pv/v --as-claim=copy", "exit 1 reserved | reserved, but the PVC was not created: .*")
 }
 
 func TestWhatIsReadDecidesTheWrites(t *testing.T) {
@@ -196,7 +224,24 @@ func TestWhatIsReadDecidesTheWrites(t *testing.T) {
 			inNamespace(namespaceFacts{isMissing: true}), "pv/v --as-claim=copy --trust-namespace",
 			"exit 1 reserved | reserved, but the PVC was not created: create namespace team, [^|]* | after " + patchOfV,
 		},
-		"a dry run": {all(), "pv/v --as-claim=copy --dry-run=client", "exit 0 bound | [^|]*"},
+		"a dry run":               {all(), "pv/v --as-claim=copy --dry-run=client", "exit 0 bound | [^|]*"},
+		"a dry run on the server": {all(), "pv/v --as-claim=copy --dry-run=server", "exit 0 bound | [^|]*"},
+		"a dry run of a restart":  {recreatedByWeb, "data -n team --restart --dry-run=server", "exit 0 [^|]* | [^|]*"},
+
+		"--all stays in its namespace":   {all(namesakeInShop, releasedFrom("wal")), "--all -n team", reservedOnce},
+		"--all finds nothing":            {boundTo("data"), "--all -n team", "error: no volume of a deleted PVC is left [^|]*"},
+		"the PV is of another namespace": {all(), "pv/v -n shop", `error: PersistentVolume v belongs to namespace "team"[^|]*`},
+		"the PV has lost its claimRef":   {claimRefRemoved, "pv/v -n team", "error: PersistentVolume v has no claimRef[^|]*"},
+		"one name is wrong": {
+			all(), "pv/typo pv/v", `exit 0 reserved | the data is safe, [^|]* | error: .*"typo" not found[^|]* | after ` + patchOfV,
+		},
+		"one name of a restart is wrong": {
+			recreatedByWeb, "pv/typo pv/old-data --restart",
+			"exit 1 refused reserved | .* the restart was refused for pv/typo | after patch persistentvolumes old-data",
+		},
+		"a restart finds its namespace": {recreatedByWeb, "pv/old-data --restart", "exit 0 bound.* | the data is safe, .*"},
+		"a restart in two namespaces":   {namesakeInShop, "pv/v pv/w --restart", "error: " + errOneNamespace.Error()},
+		"a restart for another cluster": {all(), "pv/typo --restart --if-uid=00000000", "error: " + errOtherUID.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -226,12 +271,20 @@ func TestNodesAreReadOnlyForALocalVolume(t *testing.T) {
 	}
 }
 
-// The receipt must not keep the deadline that the first run has found to be wrong.
+// The receipt must not keep a deadline that the first run has found to be wrong, or couldn't confirm.
 func TestSecondRunKnowsOfAShortenedDelay(t *testing.T) {
 	t.Parallel()
-	s := serve(t, ourLeader, delayBecomes("1m"))
-	for range 2 {
-		s.checkRun("undelete data -n team", "exit 1 reserved | reserved, but the data may be gone: .*")
+	for name, interferences := range map[string][]interference{
+		"the first run has seen it": {delayBecomes("1m")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := serve(t, ourLeader, interferences...)
+			for range 2 {
+				s.checkRun("undelete data -n team", "exit 1 reserved | reserved, but the data may be gone: .*")
+				s.interferences = nil
+			}
+		})
 	}
 }
 

@@ -30,6 +30,8 @@ type served struct {
 	api fakeapi.Transport
 	// interferences see each request before it is served.
 	interferences []interference
+	// webhook, if set, may change the body of the nth request of its name.
+	webhook func(request *fakeapi.Request, nth int)
 
 	mu    sync.Mutex
 	start time.Time
@@ -89,6 +91,11 @@ func (s *served) RoundTrip(raw *http.Request) (*http.Response, error) {
 	nth := s.counts[name]
 	s.mu.Unlock()
 
+	// Simulated time stands still for a command that never pauses, so it would never time out.
+	if nth > 100 {
+		time.Sleep(time.Second)
+	}
+
 	for _, interfere := range s.interferences {
 		if err := interfere(s, name, nth); err != nil {
 			return request.Refuse(err), nil
@@ -96,6 +103,9 @@ func (s *served) RoundTrip(raw *http.Request) (*http.Response, error) {
 	}
 	if request.Resource.Resource == "subjectaccessreviews" {
 		return review(request)
+	}
+	if s.webhook != nil {
+		s.webhook(request, nth)
 	}
 
 	listsClaims := strings.HasPrefix(name, "list persistentvolumeclaims")
@@ -211,6 +221,10 @@ func (s *served) run(commandLine string) string {
 		gist = append(gist, outcomes(report))
 		for _, res := range report.Results {
 			gist = append(gist, res.summary())
+		}
+		// The exit code comes from err, so it must not differ from the report's unnoticed.
+		if (err == nil) != (report.err() == nil) {
+			gist = append(gist, fmt.Sprint("error: ", err))
 		}
 	default:
 		gist = append(gist, fmt.Sprint("error: ", err))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	coordinationv1 "k8s.io/api/coordination/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -84,6 +85,37 @@ func TestOperationsByName(t *testing.T) {
 	records, unseen, err := Search{Client: client, Driver: "d", Namespace: "ns"}.Operations(t.Context())
 	if err != nil || len(records) != 1 || unseen == nil || !strings.Contains(unseen.Error(), "other nodes") {
 		t.Errorf("found %+v, unseen %v, error %v", records, unseen, err)
+	}
+}
+
+// A restart relies on this class to tell whether the next PVC fits into a quota.
+func TestDefaultClass(t *testing.T) {
+	t.Parallel()
+	const (
+		stable = "storageclass.kubernetes.io/is-default-class"
+		beta   = "storageclass.beta.kubernetes.io/is-default-class"
+	)
+	class := func(annotation, value string, age time.Duration) *storagev1.StorageClass {
+		return &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{
+			Annotations:       map[string]string{annotation: value},
+			CreationTimestamp: metav1.NewTime(now.Add(-age)),
+		}}
+	}
+	old := class(stable, "true", time.Hour)
+
+	for name, tc := range map[string]struct {
+		classes Classes
+		want    string
+	}{
+		"none is marked":         {Classes{"a": class(stable, "false", 0)}, ""},
+		"the beta annotation":    {Classes{"a": class(beta, "true", 0)}, "a"},
+		"a newer one is not":     {Classes{"a": class(stable, "false", 0), "b": old}, "b"},
+		"the newest of several":  {Classes{"a": old, "b": class(stable, "true", 0), "c": old}, "b"},
+		"the first of equal age": {Classes{"a": old, "b": old}, "a"},
+	} {
+		if got := tc.classes.Default(); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
 	}
 }
 

@@ -1,0 +1,44 @@
+package locate
+
+import (
+	"errors"
+	"testing"
+
+	authorizationv1 "k8s.io/api/authorization/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+)
+
+// The command explain promises the delete delay that it finds in the arguments of this pod.
+func TestOnlyAnUndoubtedLeaderIsInspected(t *testing.T) {
+	t.Parallel()
+	const holder = "leader_0123456789abcdef"
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "leader"}}
+	pod.Spec.Containers = []corev1.Container{{Name: "csi-provisioner", Image: "csi-provisioner:v1", Args: []string{"--leader-election"}}}
+
+	for name, tc := range map[string]struct {
+		leadership Leadership
+		isDenied   bool
+		want       error
+	}{
+		"the only leader":            {leadership: Leadership{Holder: holder, Namespace: "ns"}},
+		"it may not create PVs":      {leadership: Leadership{Holder: holder, Namespace: "ns"}, isDenied: true, want: ErrDoubtfulLeader},
+		"there is a second leader":   {leadership: Leadership{Holder: holder, Namespace: "ns", isContested: true}, want: ErrDoubtfulLeader},
+		"the Lease is not the pod's": {leadership: Leadership{Holder: holder, Namespace: "other"}, want: ErrDoubtfulLeader},
+	} {
+		client := fake.NewClientset()
+		client.PrependReactor("create", "subjectaccessreviews", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return true, &authorizationv1.SubjectAccessReview{Status: authorizationv1.SubjectAccessReviewStatus{Allowed: !tc.isDenied}}, nil
+		})
+
+		survey := Survey{Client: client, Caller: options.New(options.Environment{})}
+		if _, err := survey.InspectLeader(t.Context(), pod, tc.leadership); !errors.Is(err, tc.want) {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
+}
