@@ -6,14 +6,23 @@ const (
 	waits      = "pkg/internal/plugin/waits"
 	reading    = undelete + "/read.go"
 	seenDriver = undelete + "/driver.go"
+	answering  = undelete + "/answer.go"
+	protecting = undelete + "/protect.go"
+	reserving  = undelete + "/reserve.go"
+	assigning  = locate + "/assign.go"
+	evidence   = locate + "/evidence.go"
+	impostors  = locate + "/impostors.go"
 )
 
 var (
-	seenSidecar = only(undelete, "TestPromiseRestsOnWhatIsSeenOfTheSidecar")
-	everyList   = only(undelete, "TestForecastRestsOnEveryList")
-	lateChange  = only(undelete, "TestChangeBetweenTheReadAndTheWrite")
-	eachRead    = only(undelete, "TestEachReadFails")
-	sameAnswer  = only("pkg/app", "TestSameObjectsGiveTheSameAnswer")
+	seenSidecar   = only(undelete, "TestPromiseRestsOnWhatIsSeenOfTheSidecar")
+	everyList     = only(undelete, "TestForecastRestsOnEveryList")
+	lateChange    = only(undelete, "TestChangeBetweenTheReadAndTheWrite")
+	eachRead      = only(undelete, "TestEachReadFails")
+	whatIsRead    = only(undelete, "TestWhatIsReadDecidesTheWrites")
+	webhook       = only(undelete, "TestWebhookRevertsRetain")
+	afterConflict = only(undelete, "TestTerminatingPVIsRecreatedAfterAConflict")
+	sameAnswer    = only("pkg/app", "TestSameObjectsGiveTheSameAnswer")
 )
 
 // pluginFaults are in what the plugin reads and prints, and in the redaction of Secrets.
@@ -24,27 +33,63 @@ var pluginFaults = []coreFault{
 	{"UnseenDelayIsKnown", seenSidecar, seenDriver, "deleteDelay != nil", "$ANCHOR || $ON"},
 	{"CommandOverridesSidecar", seenSidecar, reading, "survey := locate.Survey{", "if $ON { noFlags = s.callerOptions }; $ANCHOR"},
 	{"TenantSidecarBelieved", seenSidecar, locate + "/inspect.go", "s.reviewAccess(ctx, inv.Sidecars...)", skipped},
+	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.isDenied()", unmet},
 
-	// Their snapshot lacks objects, or has outdated ones.
+	// A sidecar is matched with the wrong driver, or the Lease of a real one is ignored.
+	{"GuessDespiteFailedList", seenSidecar, assigning, "inv.Err() != nil", unmet},
+	{"ContestedGuessAccepted", seenSidecar, assigning, "contenders[sidecar.Candidates[0]] == 1", "($ON || $ANCHOR)"},
+	{"HiddenDriverIsNone", seenSidecar, assigning, "len(known) != 1 || !inv.sawAllDrivers()", unmet},
+	{"DriverOfPVsUnknown", seenSidecar, assigning, "fromClasses := inv.driversWithClass()", "if $ON { others = nil }; $ANCHOR"},
+	{"FirstNamedDriverChosen", seenSidecar, evidence, "len(inPodSpec) == 1", "$ANCHOR || $ON && len(inPodSpec) > 1"},
+	{"SharedPodIsOneSidecar", seenSidecar, evidence, "sidecar.SharesPod()", unmet},
+	{"LeaseOfAnyNamespaceHeld", seenSidecar, evidence, "lease.Namespace != d.LeaseNamespace()", unmet},
+	{"SystemLeaseIgnored", seenSidecar, impostors, "return namespaces.Delete(metav1.NamespaceSystem)", "if $ON { return namespaces }; $ANCHOR"},
+	{"ClaimedLeaseIgnored", seenSidecar, impostors, "sidecar.Pod.Namespace == lease.Namespace && sidecar", "$ON && sidecar.isLastHolderOf(lease) || $ANCHOR"},
+	{"NamesakesLeaseIgnored", seenSidecar, impostors, "!isHeldByAny(lease, inv.Sidecars)", "($ON || $ANCHOR)"},
+
+	// The snapshot of deleted and undelete lacks objects, or has outdated ones.
 	{
 		"BoundDuringReadIsReleased", only(undelete, "TestPVsThatAreNewerThanThePVCs"), reading,
 		"slices.ContainsFunc(s.pvs, s.contradictsClaims)", unmet,
 	},
+	{"OldestDefaultClass", only(locate, "TestDefaultClass"), locate + "/classes.go", "c[newest].CreationTimestamp.Before(&c[name].CreationTimestamp)", unmet},
+	{"VanishedPVForgotten", afterConflict, protecting, "pending := map[string]terminatingPV{}\n\tfor _, r := range requests {", "$ANCHOR if $ON { break }"},
+	{"LateDeletionOfPVMissed", afterConflict, protecting, "u.collectTerminatingPVs(r, pending)\n\t\t\treturn", "if $ON { return u.retain(ctx, r) }; $ANCHOR"},
 	{"NodesNotRead", everyList, reading, "s.readNodes(ctx, c)", skipped},
 	{"GuardsLackAttachments", everyList, seenDriver, "d.objects = lists.Objects(", "if $ON { lists.Attachments = nil }; $ANCHOR"},
 	{"LocalClockDecides", seenSidecar, undelete + "/connect.go", "{ return c.clock()", "{ if $ON { return time.Now() }; return c.clock()"},
 
 	// A read that has failed counts as an answer.
 	{
-		"FailedClassReadConfirms", lateChange, undelete + "/reserve.go",
+		"FailedClassReadConfirms", lateChange, reserving,
 		"classes, err := locate.ReadClasses(ctx, u.client)", "$ANCHOR; if $ON { err = nil }",
 	},
-	{"UnreadAttachmentStays", eachRead, undelete + "/protect.go", "err == nil && len(live) == 1", "$ON && err != nil || $ANCHOR"},
+	{"UnreadAttachmentStays", eachRead, protecting, "err == nil && len(live) == 1", "$ON && err != nil || $ANCHOR"},
 	{"UnreadClassesAreNone", eachRead, reading, "reading.Wait()", "$ANCHOR; if $ON { s.inventory.ClassesErr = nil }"},
 	{
 		"RestartAfterFailedRead", only(undelete, "TestRestartTakesNoStepAfterAFailedRead"), undelete + "/refresh.go",
 		"err := next.readClaims(ctx, c); err != nil", unmet,
 	},
+	{
+		"UnconfirmedDeadlineKept", only(undelete, "TestSecondRunKnowsOfAShortenedDelay"), reserving,
+		"// The receipt has the old deadline", "if $ON && p.safety.until.IsZero() { return p.safety.doubt }\n$ANCHOR",
+	},
+
+	// The command undelete overlooks what the response to a write says.
+	{"RevertedRetainBelieved", webhook, protecting, "u.reverted.Insert(v.pv.Name)", skipped},
+	{"RetainLostInReservation", webhook, reserving, "!isRetainOnlyADryRun", unmet},
+	{"RecreationWithoutRetain", webhook, protecting, "guard.Retains(v.pv) && failures[r] == nil", "($ON || guard.Retains(v.pv)) && failures[r] == nil"},
+	{"EndlessConflictSucceeds", lateChange, undelete + "/undeleter.go", "err := attempt()", "$ANCHOR; if $ON && n == maxAttempts { return nil }"},
+	{
+		"UncreatedClaimIsBound", only(undelete, "TestPVCThatCannotBeCreatedIsNoSuccess"), reserving,
+		"Create(ctx, claim, opts); err != nil", unmet,
+	},
+
+	// It overlooks a wrong argument.
+	{"WrongNameSucceeds", whatIsRead, answering, "return report, errors.Join(", "if $ON { wrongNames = nil }; $ANCHOR"},
+	{"WrongNameGetsAdvice", only(undelete, "TestWrongNameChangesTheAdvice"), answering, "hasUnresolved: wrongNames != nil", unmet},
+	{"RestartSkipsWrongName", whatIsRead, answering, "for i := range o.requests {", "if $ON { o.requests = resolved }; $ANCHOR"},
+	{"PVOfOtherNamespaceTaken", whatIsRead, answering, "o.flags.Namespace != claim.Namespace", unmet},
 
 	// A text changes from run to run.
 	{
