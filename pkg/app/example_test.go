@@ -29,7 +29,7 @@ func ExampleRun() {
 	err := app.Run(ctx, options)
 	stop()
 	if err != nil {
-		klog.ErrorS(err, "The sidecar has failed")
+		klog.FromContext(ctx).Error(err, "The sidecar has failed")
 		os.Exit(1)
 	}
 }
