@@ -71,8 +71,8 @@ var pluginFaults = []coreFault{
 		"err := next.readClaims(ctx, c); err != nil", unmet,
 	},
 	{
-		"UnconfirmedDeadlineKept", only(undelete, "TestSecondRunKnowsOfAShortenedDelay"), reserving,
-		"// The receipt has the old deadline", "if $ON && p.safety.until.IsZero() { return p.safety.doubt }\n$ANCHOR",
+		"OldDeadlineKept", only(undelete, "TestSecondRunKnowsOfAShortenedDelay"), reserving,
+		"// The receipt has the old deadline", "if $ON { return p.safety.doubt }\n$ANCHOR",
 	},
 
 	// The command undelete overlooks what the response to a write says.

@@ -274,17 +274,10 @@ func TestNodesAreReadOnlyForALocalVolume(t *testing.T) {
 // The receipt must not keep a deadline that the first run has found to be wrong, or couldn't confirm.
 func TestSecondRunKnowsOfAShortenedDelay(t *testing.T) {
 	t.Parallel()
-	for name, interferences := range map[string][]interference{
-		"the first run has seen it": {delayBecomes("1m")},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := serve(t, ourLeader, interferences...)
-			for range 2 {
-				s.checkRun("undelete data -n team", "exit 1 reserved | reserved, but the data may be gone: .*")
-				s.interferences = nil
-			}
-		})
+	s := serve(t, ourLeader, delayBecomes("1m"))
+	for range 2 {
+		s.checkRun("undelete data -n team", "exit 1 reserved | reserved, but the data may be gone: .*")
+		s.interferences = nil
 	}
 }
 
