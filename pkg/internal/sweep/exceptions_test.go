@@ -141,6 +141,15 @@ var exceptions = []exception{
 		},
 	},
 	{
+		name:   "a sidecar starts while a class is being replaced, and its watch of classes stalls",
+		manual: "docs/topology-and-capacity.md#storage-capacity",
+		rules:  []rule{capacityGap},
+		matches: func(w *world, _ testCase, _ *pv) bool {
+			listedWithoutClass := w.struck != nil && w.struck.started.Equal(w.classReplaced)
+			return listedWithoutClass && w.gap.class == className && w.struck.stalls[string(classes)].lasts()
+		},
+	},
+	{
 		name:   "a relist skips the whole life of a capacity object",
 		manual: "docs/topology-and-capacity.md#storage-capacity",
 		rules:  []rule{capacityMissing},
@@ -170,6 +179,7 @@ var exceptions = []exception{
 var rarePairs = []testCase{
 	{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"},
 	{"capacity-zones", "before-create-capacity.1", "relist", "replace-owner"},
+	{"capacity-rolling-update", "before-list-pvc.1", "freeze-classes", "replace-class"},
 }
 
 // wasRestartedTooSoon reports whether the sidecar that publishes the object has ended within seconds

@@ -25,6 +25,8 @@ type process struct {
 	w      *world
 	pod    string
 	number int
+	// started is also when it first lists, because requests take no time.
+	started time.Time
 	// silent is set if its requests are no points.
 	silent bool
 	dead   bool
@@ -64,6 +66,7 @@ func (w *world) newProcess(pod string, socket *bufconn.Listener) (context.Contex
 		w:        w,
 		pod:      pod,
 		number:   len(w.processes),
+		started:  time.Now(),
 		cancel:   cancel,
 		stalls:   map[string]*stall{},
 		reads:    map[string]reading{},
