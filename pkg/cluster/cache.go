@@ -74,6 +74,12 @@ type Cache struct {
 	// listAll takes that. Only the reflector uses them, one call at a time.
 	startsWithPlainList bool
 	firstList           runtime.Object
+	// consistentUnless, if not nil, makes the list of tryPlainList a consistent one, and cancels that
+	// list when it is closed.
+	consistentUnless <-chan struct{}
+	// cannotStream is closed by noteCannotStream when the reflector first falls back to a plain list.
+	cannotStream     <-chan struct{}
+	noteCannotStream func()
 
 	filter *filter // nil unless the cache has only what one node needs
 
@@ -105,6 +111,9 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	c := &Cache{name: cfg.Name, list: cfg.List, listByName: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
 	c.running.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
 	c.trim = c.guardTrim(cfg.Trim)
+	cannotStream := make(chan struct{})
+	c.cannotStream = cannotStream
+	c.noteCannotStream = sync.OnceFunc(func() { close(cannotStream) })
 	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
 		cache.ToListWatcherWithWatchListSemantics(lw, cfg.Client), cfg.Example,

@@ -39,14 +39,17 @@ func (i *Informers) CatchUp(ctx context.Context) {
 	reading.Wait()
 }
 
-// StartFromWatchCache takes the first list of PersistentVolumes from the watch cache of the API server. It is for a
-// process that may be a standby: its caches must catch up in any case, so a consistent list would prove nothing,
+// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the watch cache of the API server. It
+// is for a process that may be a standby: its caches must catch up in any case, so a consistent list would prove nothing,
 // and from a slow etcd it takes many round trips. Call it before Run.
-//
-// The list of claims stays consistent. Only their cache shows a claim that asks for a released volume by name, so a
-// stale list would let that volume be deleted.
 func (i *Informers) StartFromWatchCache() {
+	i.claims.startsFromWatchCache = true
 	i.pvs.startsFromWatchCache = true
+
+	// Only the cache shows a claim that asks for a released volume by name, so a stale list could let
+	// that volume be deleted. An API server with streaming lists serves a consistent list of claims
+	// from its cache too, and the cache of classes is the quickest to find out whether it has them.
+	i.claims.consistentUnless = i.classes.cannotStream
 }
 
 // mayBeOld reports whether a cache that is in sync may lack changes from before the start of the work.

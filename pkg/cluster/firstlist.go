@@ -33,8 +33,22 @@ var errListedPlainly = errors.New("a plain list has been read instead")
 func (c *Cache) tryPlainList(ctx context.Context) bool {
 	c.startsWithPlainList = false
 
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	version := anyVersion
+	if c.consistentUnless != nil {
+		version = ""
+		go func() {
+			select {
+			case <-c.consistentUnless:
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
+	}
+
 	c.reader.canFallBack = true
-	list, err := c.readList(ctx, anyVersion)
+	list, err := c.readList(ctx, version)
 	c.reader.canFallBack = false
 	if err == nil {
 		c.firstList = list

@@ -39,6 +39,8 @@ type listRecorder struct {
 	api fakeapi.Transport
 	// fault, if set, applies to every plain list of PVs.
 	fault plainListFault
+	// etcdDelay is how long a consistent list of PVCs takes.
+	etcdDelay time.Duration
 	// refusesStreaming imitates an old API server.
 	refusesStreaming bool
 
@@ -70,11 +72,26 @@ func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
 	if r.IsStreamingList() && s.refusesStreaming {
 		return r.Refuse(apierrors.NewBadRequest("no streaming lists")), nil
 	}
+	if isPlainList && !query.Has("resourceVersion") && r.Resource.Resource == "persistentvolumeclaims" {
+		if err := sleepUnlessCanceled(raw.Context(), s.etcdDelay); err != nil {
+			return nil, err
+		}
+	}
+
 	response := s.api.Serve(raw.Context(), r, s)
 	if s.fault != nil && r.Verb == "list" && r.Resource.Resource == "persistentvolumes" {
 		return s.fault(raw.Context(), r, response)
 	}
 	return response, nil
+}
+
+func sleepUnlessCanceled(ctx context.Context, delay time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(delay):
+		return nil
+	}
 }
 
 func (s *listRecorder) record(r *fakeapi.Request, kind listKind) {
@@ -250,12 +267,10 @@ func TestLimitsOfTheFirstListDoNotStopAnOldCluster(t *testing.T) {
 	for name, fault := range map[string]plainListFault{
 		"a large JSON response": padded,
 		"a slow response": func(ctx context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
-			select {
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			case <-time.After(2 * firstListTimeout):
-				return served, nil
+			if err := sleepUnlessCanceled(ctx, 2*firstListTimeout); err != nil {
+				return nil, err
 			}
+			return served, nil
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -271,4 +286,18 @@ func TestLimitsOfTheFirstListDoNotStopAnOldCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Such an API server reads a consistent list from etcd, which can take long.
+func TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server := &listRecorder{refusesStreaming: true, etcdDelay: 10 * time.Second}
+		informers := server.newInformers(t, InformersConfig{})
+		informers.StartFromWatchCache()
+
+		if delay := mustFill(t, informers); delay != 0 {
+			t.Errorf("the caches were filled after %s, want no delay", delay)
+		}
+	})
 }

@@ -29,6 +29,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtim
 		return list, nil
 	}
 
+	c.noteCannotStream()
 	list, err := c.readList(ctx, options.ResourceVersion)
 	c.awaitList(ctx, err)
 	return list, err

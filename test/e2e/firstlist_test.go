@@ -83,7 +83,7 @@ func wantFallbackToStreaming(t *testing.T, fault http.HandlerFunc) {
 		return true
 	})
 
-	process := startCandidate(t, w, "first")
+	process := sidecar.Start(t, w.Options())
 	process.Says(t, "The first list failed, trying a streaming list", await.Patience)
 	w.Bound(t, "data")
 	for _, list := range largeLists {
@@ -162,7 +162,7 @@ func (f *frozenWatchCache) answer(w http.ResponseWriter, r *http.Request) (answe
 	return true
 }
 
-// Four released volumes get a reason to stay after the watch cache has stopped. The fifth shows that
+// Released volumes get a reason to stay after the watch cache has stopped. One gets none, to show that
 // the sidecar does delete.
 func TestStaleFirstListErasesNothing(t *testing.T) {
 	t.Parallel()
@@ -183,7 +183,12 @@ func TestStaleFirstListErasesNothing(t *testing.T) {
 	detach := s.attachVolume(attached.Name)
 	defer detach()
 	s.setReclaimPolicy(retained.Name, corev1.PersistentVolumeReclaimRetain)
-	s.Claim(t, fixture.Claim("rescue").Class(class).Volume(requested.Name))
+	kept := []*corev1.PersistentVolume{shared, attached, retained}
+	// Without streaming lists, the list of PVCs can be stale too, which docs/data-loss.md admits.
+	if hasStreamingLists(t, s.World) {
+		s.Claim(t, fixture.Claim("rescue").Class(class).Volume(requested.Name))
+		kept = append(kept, requested)
+	}
 
 	s.Kubeconfig = interceptAPI(t, s.Kubeconfig, frozen.answer)
 	leader := startLeader(t, s.World, "first")
@@ -202,7 +207,7 @@ func TestStaleFirstListErasesNothing(t *testing.T) {
 	if !frozen.servedPVs.Load() {
 		t.Error("the sidecar got no stale list")
 	}
-	for _, pv := range []*corev1.PersistentVolume{shared, attached, retained, requested} {
+	for _, pv := range kept {
 		if calls := s.deletesOf(pv); len(calls) > 0 {
 			t.Errorf("the volume of %s was deleted: %v", pv.Name, calls)
 		}

@@ -268,9 +268,10 @@ var featureFaults = []coreFault{
 	},
 
 	// Lists and watches.
+	{"StalePVCList", firstLists, "pkg/cluster/catchup.go", "i.claims.consistentUnless = i.classes.cannotStream", skipped},
 	{
-		"StalePVCList", only(e2e, "TestStaleFirstListErasesNothing"),
-		"pkg/cluster/catchup.go", "i.pvs.startsFromWatchCache = true", "$ANCHOR; i.claims.startsFromWatchCache = $ON",
+		"OldClusterListsFromEtcd", only("pkg/cluster", "TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd"),
+		"pkg/cluster/listwatch.go", "c.noteCannotStream()", skipped,
 	},
 	{"NodesListPlainly", firstLists, "pkg/cluster/informers.go", "c.startsWithPlainList = !c.fromWatchCache", "$ANCHOR || $ON"},
 	{"EveryListPlain", firstLists, "pkg/cluster/firstlist.go", "c.startsWithPlainList = false", skipped},

@@ -91,7 +91,7 @@ func (p *process) RoundTrip(raw *http.Request) (*http.Response, error) {
 	if p.dead {
 		return nil, errDead
 	}
-	// A streaming list is always up to date, so a node gets an old state only from an API server without them.
+	// A streaming list is always up to date, so only an API server without them serves every list stale.
 	if p.cachedVersion != 0 && r.IsStreamingList() {
 		return r.Refuse(apierrors.NewBadRequest("streaming lists are turned off")), nil
 	}

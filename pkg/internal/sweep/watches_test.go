@@ -117,10 +117,10 @@ func (p *process) watched(resource string) int {
 	return p.w.settledVersion()
 }
 
-// cachedPVCs is like watched, but also allows for a node's outdated list. A new process makes up for
-// that with PVs and attachments, but it can't afford to list the PVCs for each decision.
+// cachedPVCs is like watched, but also allows for an outdated list. A new process makes up for that
+// with PVs and attachments, but it can't afford to list the PVCs for each decision.
 func (p *process) cachedPVCs() int {
-	if s := p.stalls[string(pvcs)]; p.w.story.onNodes && s.lasts() && s.listed > 0 {
+	if s := p.stalls[string(pvcs)]; s.lasts() && s.listed > 0 {
 		return s.listed
 	}
 	return p.watched(string(pvcs))
