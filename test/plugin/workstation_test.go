@@ -101,7 +101,7 @@ func newWorkstation(t *testing.T) *workstation {
 	ws := &workstation{
 		t:       t,
 		cluster: newCluster(t),
-		home:    filepath.Join(t.TempDir(), "Jane Doe"),
+		home:    filepath.Join(t.TempDir(), "my home"),
 	}
 	server := httptest.NewServer(ws.cluster)
 	t.Cleanup(server.Close)

@@ -271,7 +271,7 @@ func TestNodesAreReadOnlyForALocalVolume(t *testing.T) {
 	}
 }
 
-// The receipt must not keep a deadline that the first run has found to be wrong, or couldn't confirm.
+// The receipt must not keep a deadline that the first run has found to be wrong.
 func TestSecondRunKnowsOfAShortenedDelay(t *testing.T) {
 	t.Parallel()
 	s := serve(t, ourLeader, delayBecomes("1m"))
