@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path"
+	"regexp"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -93,9 +94,11 @@ func TestUpgradeRepairsOnlyAPVThatIsNamed(t *testing.T) {
 		expect(t, r.Method == http.MethodGet, "no write", r.Method, r.URL)
 		return false
 	})
+	// A release may spell the same patch as JSON or as YAML. TestAdviceIsSafeToPaste checks its effect.
+	patch := regexp.MustCompile(` -p \S*spec[^-]*Retain\S* `)
 	undelete := func(binary, argument string) string {
 		out, err := exec.CommandContext(t.Context(), binary, "undelete", argument, "-ojson", "-n", d.Namespace, "--kubeconfig="+readOnly).Output()
-		return fmt.Sprintf("%s%v", out, err)
+		return fmt.Sprintf("%s%v", patch.ReplaceAll(out, []byte(" -p RETAIN ")), err)
 	}
 	expectSameAnswers := func() {
 		t.Helper()
