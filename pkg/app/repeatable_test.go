@@ -17,7 +17,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/test/bufconn"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -148,12 +147,12 @@ func (s *shop) addCopy(original fakeapi.Object, i int) {
 func answersInCrowdedShop(t *testing.T, commands []string, socket string) (answers []string) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		listener := bufconn.Listen(1 << 16)
+		listener := pipeListener{connections: make(chan net.Conn), closed: make(chan struct{})}
 		server := &http.Server{Handler: newCrowdedShop().serve(t)}
 		go server.Serve(listener) //nolint:errcheck // It ends with an error when it is closed.
 		defer server.Close()
 		transport := &http.Transport{
-			DialContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
+			DialContext:         listener.dial,
 			MaxIdleConnsPerHost: 32,
 		}
 		defer transport.CloseIdleConnections()
@@ -173,6 +172,39 @@ func answersInCrowdedShop(t *testing.T, commands []string, socket string) (answe
 	})
 	return answers
 }
+
+// pipeListener accepts connections in memory. bufconn isn't suitable, because it starts a timer for a
+// deadline in the past, which can crash Go's runtime in simulated time with the race detector.
+type pipeListener struct {
+	connections chan net.Conn
+	closed      chan struct{}
+}
+
+func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	client, server := net.Pipe()
+	select {
+	case l.connections <- server:
+		return client, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	select {
+	case connection := <-l.connections:
+		return connection, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l pipeListener) Close() error {
+	close(l.closed)
+	return nil
+}
+
+func (pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
 // answerOf returns what a command prints, and its error. The program itself can't be used, because it
 // takes no context.
