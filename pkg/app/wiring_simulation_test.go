@@ -177,7 +177,7 @@ func (m *simulation) RoundTrip(raw *http.Request) (*http.Response, error) {
 	defer m.mu.Unlock()
 	m.userAgent, _, _ = strings.Cut(raw.UserAgent(), " ")
 	m.requests = append(m.requests, request.Verb+" "+request.Resource.Resource)
-	return m.api.Serve(raw.Context(), request, m), nil
+	return m.api.Serve(raw.Context(), request, fakeapi.UpToDate{}), nil
 }
 
 func (m *simulation) requested() []string {
@@ -185,11 +185,6 @@ func (m *simulation) requested() []string {
 	defer m.mu.Unlock()
 	return slices.Clone(m.requests)
 }
-
-// As a fakeapi.View, the simulation never lets a cache lag.
-func (*simulation) Cached(_ string, current int) int    { return current }
-func (*simulation) Await(context.Context, string) error { return nil }
-func (*simulation) Shown(string)                        {}
 
 type simulatedHolder struct{}
 

@@ -48,10 +48,6 @@ type listRecorder struct {
 	lists map[string][]listKind // by resource
 }
 
-func (*listRecorder) Cached(_ string, current int) int          { return current }
-func (*listRecorder) Await(ctx context.Context, _ string) error { return ctx.Err() }
-func (*listRecorder) Shown(string)                              {}
-
 func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
 	r, err := fakeapi.Parse(raw)
 	if err != nil {
@@ -78,7 +74,7 @@ func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
 		}
 	}
 
-	response := s.api.Serve(raw.Context(), r, s)
+	response := s.api.Serve(raw.Context(), r, fakeapi.UpToDate{})
 	if s.fault != nil && r.Verb == "list" && r.Resource.Resource == "persistentvolumes" {
 		return s.fault(raw.Context(), r, response)
 	}

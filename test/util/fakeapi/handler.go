@@ -1,7 +1,6 @@
 package fakeapi
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -26,7 +25,7 @@ func (t Transport) Handler(authorize func(http.Header, *Request) error) http.Han
 		if err != nil {
 			response = request.Refuse(err)
 		} else {
-			response = t.Serve(raw.Context(), request, upToDate{})
+			response = t.Serve(raw.Context(), request, UpToDate{})
 		}
 		defer response.Body.Close()
 
@@ -43,10 +42,3 @@ func (f flushing) Write(data []byte) (int, error) {
 	n, err := f.ResponseWriter.Write(data)
 	return n, errors.Join(err, http.NewResponseController(f.ResponseWriter).Flush())
 }
-
-// upToDate is the View of a client whose caches never lag.
-type upToDate struct{}
-
-func (upToDate) Cached(_ string, current int) int    { return current }
-func (upToDate) Await(context.Context, string) error { return nil }
-func (upToDate) Shown(string)                        {}

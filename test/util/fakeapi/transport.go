@@ -27,6 +27,18 @@ type View interface {
 	Shown(resource string)
 }
 
+// UpToDate is the View of a client whose caches never lag.
+type UpToDate struct{}
+
+// Cached implements View.
+func (UpToDate) Cached(_ string, current int) int { return current }
+
+// Await implements View.
+func (UpToDate) Await(context.Context, string) error { return nil }
+
+// Shown implements View.
+func (UpToDate) Shown(string) {}
+
 // NewTransport returns a server without objects.
 func NewTransport() Transport {
 	server := New()
