@@ -16,34 +16,17 @@ import (
 // event is an event as the source makes it. The message has … for each variable part.
 type event struct{ Reason, Type, Message string }
 
-// meanings explain the events, by reason and type.
-var meanings = map[string]string{
-	"CapacityUnknown Warning":      "The driver rejects GetCapacity for a StorageClass, or its capacity couldn't be published for 30 s. The event is on the class, in the namespace `default`.",
-	"DeleteDelayLost Warning":      "The PersistentVolume of a bound PVC is being deleted. Its data is deleted with the PVC, without a delay, unless you [repair it](../troubleshooting.md#i-deleted-a-bound-pv).",
-	"DriverNotConnected Warning":   "The driver has been disconnected for 25 s. With leader election, the event comes shortly before the leader exits: after 10 s by default. If more than 100 PVCs are waiting, an event on the sidecar's pod gives their number.",
-	"EarlierVolumeKept Normal":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md).",
-	"EarlierVolumeKept Warning":    "The PVC did not get the volume that is reserved for its name, for example because it requests more.",
-	"InvalidSetting Warning":       "An annotation of a StorageClass or pending PVC is [misspelled, misplaced or invalid](../troubleshooting.md#is-my-data-protected).",
-	"NodeGone Warning":             "[Node cleanup](topology.md#clean-up-after-lost-nodes) has rescheduled a PVC, or removed a PersistentVolume.",
-	"NodeWithoutDriver Warning":    "Node cleanup has rescheduled a PVC whose node has no driver.",
-	"OperationForgotten Warning":   "An operation was [ended manually](../crash-safety.md#end-an-operation-by-hand). Its volume may remain.",
-	"OperationNotRecorded Warning": "The driver is called [without a Lease](../design/operations.md#when-leases-cant-be-written), so a crash can leak the volume.",
-	"OperationNotReplayed Warning": "A Lease is from a backup or can't be read. [Look for its volume](../crash-safety.md#list-operations).",
-	"Provisioning Normal":          "An attempt begins or continues, or the PVC is left to a populator.",
-	"ProvisioningFailed Warning": "An attempt has failed and is [retried](queues.md#retries), or a volume " +
-		"[may be left behind](../crash-safety.md#reports).",
-	"ProvisioningSucceeded Normal":  "The volume and its PersistentVolume exist.",
-	"TooManyDelayedVolumes Warning": "So many volumes wait for their [delete delay](../delete-delay.md#before-you-rely-on-a-delay) that PVCs of all drivers may bind slowly.",
-	"VolumeDelete Normal":           "A deletion [waits](../troubleshooting.md#pv-is-stuck-in-released-or-terminating), for example for its delay or a detach.",
-	"VolumeFailedDelete Warning":    "A deletion has [failed](../design/deletion.md#failures) and is retried, continues without its Secret, or waits for another PV that might use the same data.",
-	"VolumeKept Normal":             "Another PersistentVolume has the volume. No action is needed.",
-	"VolumeKept Warning":            "The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its PersistentVolume, because it may hold data.",
-	"VolumeNotRebound Warning":      "The PVC [does not get](../delete-delay.md#get-volumes-back-without-a-command) the volume of an earlier PVC of its name.",
-	"VolumeRebound Normal":          "The PVC is bound to the volume of an earlier PVC of its name.",
-	"WaitForEarlierVolume Normal":   "kube-controller-manager has not released or bound that volume for 5 s.",
-	"VolumeUnreachable Warning":     "Pods that use the PVC stay pending until a node joins there, or the PVC is recreated. In a class that rebinds, first [exclude the volume](../design/rebinding.md#opting-out), as the event says.",
-	"WaitForDeletion Normal":        "The PVC will get the directory or the handle of an earlier volume, which the driver is still deleting.",
-	"WaitForSourceNode Normal":      "In node deployment, the node that has the source of a clone or restore has not taken the PVC for 10 s.",
+// normalMeanings explain the Normal events, by reason. Warnings are explained in warningsFile.
+var normalMeanings = map[string]string{
+	"EarlierVolumeKept":     "The PVC was bound while another volume of its name is still waiting, so you can [get that data back](../deletion.md).",
+	"Provisioning":          "An attempt begins or continues, or the PVC is left to a populator.",
+	"ProvisioningSucceeded": "The volume and its PersistentVolume exist.",
+	"VolumeDelete":          "A deletion [waits](../troubleshooting.md#pv-is-stuck-in-released-or-terminating), for example for its delay or a detach.",
+	"VolumeKept":            "Another PersistentVolume has the volume. No action is needed.",
+	"VolumeRebound":         "The PVC is bound to the volume of an earlier PVC of its name.",
+	"WaitForEarlierVolume":  "kube-controller-manager has not released or bound that volume for 5 s.",
+	"WaitForDeletion":       "The PVC will get the directory or the handle of an earlier volume, which the driver is still deleting.",
+	"WaitForSourceNode":     "In node deployment, the node that has the source of a clone or restore has not taken the PVC for 10 s.",
 }
 
 // eventsPage returns the page of events. It finds literals of provisioning.Event, and calls of Event and Eventf of a recorder. A reason that
@@ -73,6 +56,15 @@ func eventsPage(root string) (string, error) {
 			events = append(events, found...)
 		}
 	}
+
+	meanings, err := warningMeanings(root)
+	if err != nil {
+		return "", err
+	}
+	for reason, meaning := range normalMeanings {
+		meanings[reason+" Normal"] = meaning
+	}
+
 	rows, err := eventRows(events, meanings)
 	return "# Events\n\n" + generated +
 		"Reasons are API. `…` stands for a variable part; alone, it is the text of an error, for example of the driver.\n\n" +
@@ -91,7 +83,8 @@ func eventRows(events []event, meaningOf map[string]string) (string, error) {
 	}
 	found, explained := slices.Sorted(maps.Keys(messages)), slices.Sorted(maps.Keys(meaningOf))
 	if !slices.Equal(found, explained) {
-		return "", fmt.Errorf("the source has the events %q, but meanings in hack/refdoc/events.go has %q", found, explained)
+		return "", fmt.Errorf("the source has the events %q, but hack/refdoc/events.go and %s explain %q",
+			found, warningsFile, explained)
 	}
 	var b strings.Builder
 	for _, key := range found {

@@ -21,3 +21,11 @@ func TestEachEventHasAMeaning(t *testing.T) {
 		}
 	}
 }
+
+// The plugin would blame another component for a Warning that is missing from its table.
+func TestEachWarningOfTheSidecarIsInTheTable(t *testing.T) {
+	t.Parallel()
+	if _, err := eventsPage("../.."); err != nil {
+		t.Error(err)
+	}
+}

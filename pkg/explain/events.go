@@ -15,9 +15,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// observeEvents returns the events of a claim or PersistentVolume, and adds a note with the newest
-// warning of another component, such as a policy engine. If the events cannot be listed, it adds a
-// check with an unknown result, and returns the error too.
+// observeEvents returns the events of a claim or PersistentVolume. It adds notes with the newest
+// warning of another component, such as a policy engine, and with the sidecar's newest warning that
+// is not a failure. If the events cannot be listed, it adds a check with an unknown result, and
+// returns the error too.
 func (x *Explainer) observeEvents(
 	ctx context.Context, expl *Explanation, object metav1.Object,
 ) ([]*corev1.Event, error) {
@@ -27,13 +28,17 @@ func (x *Explainer) observeEvents(
 			CheckUnknown, waits.Unreadable("list events", err))
 	}
 
-	// Events are listed by name, and their names end with their creation time, so the newest is last.
-	for _, event := range slices.Backward(events) {
-		if !x.mayBeOutdated(ctx, event, object) && waits.IsForeign(event) {
-			expl.addNotef("Another component warned: %s", waits.QuoteEvent(event, x.clock.Now()))
-			break
+	noteNewest := func(author string, matches func(*corev1.Event) bool) {
+		// Events are listed by name, and their names end with their creation time, so the newest is last.
+		for _, event := range slices.Backward(events) {
+			if matches(event) && !x.mayBeOutdated(ctx, event, object) {
+				expl.addNotef("%s warned: %s", author, waits.QuoteEvent(event, x.clock.Now()))
+				return
+			}
 		}
 	}
+	noteNewest("The sidecar", waits.IsAdvisory)
+	noteNewest("Another component", waits.IsForeign)
 	return events, err
 }
 

@@ -188,10 +188,11 @@ func TestTheCauseIsSaidOnce(t *testing.T) {
 			stuck:     true,
 		},
 		"a tenant cannot see that PV": {
-			steps:    steps{pvDeleted, delayLost},
-			args:     "shop/data --as=tenant",
-			explains: "DeleteDelayLost",
-			stuck:    true,
+			steps:     steps{pvDeleted, delayLost},
+			args:      "shop/data --as=tenant",
+			explains:  "The sidecar warned: DeleteDelayLost",
+			neverSays: "Another component",
+			stuck:     true,
 		},
 		"a crash loop": {
 			steps:     steps{crashing, warned("BackOff", "Back-off restarting failed container main in pod app_shop(app)")},

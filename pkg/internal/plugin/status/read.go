@@ -183,7 +183,7 @@ func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 
 // addEvent stores an event, unless it is a warning about something other than provisioning or deletion.
 func (s *snapshot) addEvent(event *corev1.Event) {
-	if waits.IsForeign(event) {
+	if waits.IsForeign(event) || waits.IsAdvisory(event) {
 		return
 	}
 

@@ -68,6 +68,6 @@
 //
 //   - pods.go indexes pods by PVC. podstate.go and containers.go interpret their status.
 //   - nodes.go checks the state of nodes, and selectors.go evaluates node selectors.
-//   - events.go decides which events still apply.
+//   - events.go decides which events still apply. sidecarwarnings.go lists the sidecar's Warnings.
 //   - text.go builds and compares causes, and unreadable.go describes failed requests.
 package waits

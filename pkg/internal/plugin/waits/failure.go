@@ -2,7 +2,6 @@ package waits
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,26 +16,6 @@ import (
 
 // pvController is the source of kube-controller-manager's events about PVCs and PersistentVolumes.
 const pvController = "persistentvolume-controller"
-
-var (
-	// attemptReasons are the reasons of Warnings about a failed attempt to provision or delete a
-	// volume.
-	attemptReasons = []string{
-		"ProvisioningFailed", "ProvisioningCleanupFailed", "VolumeFailedDelete", "DriverNotConnected",
-	}
-	// otherSidecarReasons are the reasons of the sidecar's other Warnings.
-	otherSidecarReasons = []string{
-		"OperationNotRecorded", "OperationNotReplayed", "OperationForgotten", "NodeGone", "NodeWithoutDriver",
-		"VolumeKept", "VolumeUnreachable", "VolumeNotRebound", "EarlierVolumeKept",
-	}
-)
-
-// IsForeign reports whether the event is a Warning about something other than provisioning or
-// deletion, such as the Warning of a policy engine.
-func IsForeign(event *corev1.Event) bool {
-	isKnown := slices.Contains(attemptReasons, event.Reason) || slices.Contains(otherSidecarReasons, event.Reason)
-	return event.Type == corev1.EventTypeWarning && !isKnown
-}
 
 // Failure is a Warning about provisioning or deletion. The command explain prints it, so the names
 // of its JSON fields are API.
@@ -59,7 +38,7 @@ func newFailure(event *corev1.Event) *Failure {
 
 // OfAttempt reports whether f, which may be nil, is about a failed attempt.
 func (f *Failure) OfAttempt() bool {
-	return f != nil && slices.Contains(attemptReasons, f.Reason)
+	return f != nil && kindOfWarning(f.Reason) == failedAttempt
 }
 
 // needsChangeRegexp matches the sidecar's own messages about failures that a retry alone can't cure.
@@ -130,7 +109,7 @@ func withoutControllerFailures(events []*corev1.Event) []*corev1.Event {
 func mostRelevantFailure(events []*corev1.Event) *Failure {
 	var best *Failure
 	for _, event := range events {
-		if event.Type != corev1.EventTypeWarning || IsForeign(event) {
+		if event.Type != corev1.EventTypeWarning || IsForeign(event) || IsAdvisory(event) {
 			continue
 		}
 		if failure := newFailure(event); best == nil || failure.outranks(best) {

@@ -64,6 +64,14 @@ func TestOnlyProvisioningAndDeletionFail(t *testing.T) {
 	if f := LastFailure([]*corev1.Event{policy}); f != nil {
 		t.Errorf("a policy's warning gives %+v", f)
 	}
+	for _, reason := range []string{"CapacityUnknown", "DeleteDelayLost", "InvalidSetting", "TooManyDelayedVolumes"} {
+		if f := LastFailure([]*corev1.Event{warning(reason, 30)}); f != nil {
+			t.Errorf("%s gives %+v", reason, f)
+		}
+	}
+	if f := LastFailure([]*corev1.Event{warning("ProvisioningCleanupFailed", 30)}); !f.OfAttempt() {
+		t.Errorf("external-provisioner's failed cleanup gives %+v", f)
+	}
 	if f := LastFailure([]*corev1.Event{policy, unrecorded}); f == nil || f.OfAttempt() {
 		t.Errorf("a missing record gives %+v", f)
 	}
