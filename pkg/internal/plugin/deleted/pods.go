@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"encoding/json"
 	"regexp"
 	"slices"
 	"strconv"
@@ -89,27 +88,6 @@ func isReady(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})
-}
-
-// bypassesScheduler reports whether the pod was created with a nodeName. Only then does a field
-// manager own that field, because the scheduler's binding leaves no managed field.
-func bypassesScheduler(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.ManagedFields, func(entry metav1.ManagedFieldsEntry) bool {
-		return entry.Subresource == "" && managesNodeName(entry)
-	})
-}
-
-// managesNodeName reports whether the entry includes the field spec.nodeName.
-func managesNodeName(entry metav1.ManagedFieldsEntry) bool {
-	var fields struct {
-		Spec struct {
-			NodeName *struct{} `json:"f:nodeName"`
-		} `json:"f:spec"`
-	}
-	// These calls can't fail, because the API server has validated the entry.
-	text, _ := json.Marshal(entry.FieldsV1)
-	_ = json.Unmarshal(text, &fields)
-	return fields.Spec.NodeName != nil
 }
 
 // usesClaim reports whether the pod uses the claim, which may be that of an ephemeral volume.

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
 
@@ -96,7 +97,7 @@ func (r *rescue) pinnedPods(p plan) []*corev1.Pod {
 		return nil
 	}
 	return filter(r.unfinishedPods(p), func(pod *corev1.Pod) bool {
-		return hasReplacingController(pod) && bypassesScheduler(pod)
+		return hasReplacingController(pod) && waits.BypassesScheduler(pod)
 	})
 }
 

@@ -1,7 +1,7 @@
 package waits
 
 import (
-	"bytes"
+	"encoding/json"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -110,7 +110,7 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 		return trimmed
 	}
 
-	if wasCreatedWithNodeName(pod) {
+	if BypassesScheduler(pod) {
 		trimmed.Spec.SchedulerName = "" // No scheduler has seen this pod, so none is to blame.
 	}
 	trimmed.Labels = pod.Labels
@@ -130,10 +130,26 @@ func trimPod(pod *corev1.Pod) *corev1.Pod {
 	return trimmed
 }
 
-// wasCreatedWithNodeName reports whether the pod's author has set spec.nodeName. Only then does the
-// field appear in managedFields: if a scheduler binds the pod, the field gets no manager.
-func wasCreatedWithNodeName(pod *corev1.Pod) bool {
+// BypassesScheduler reports whether the pod was created with spec.nodeName. Only then does a field
+// manager own that field, because the scheduler's binding leaves no entry in managedFields.
+func BypassesScheduler(pod *corev1.Pod) bool {
 	return slices.ContainsFunc(pod.ManagedFields, func(entry metav1.ManagedFieldsEntry) bool {
-		return entry.FieldsV1 != nil && bytes.Contains(entry.FieldsV1.GetRawBytes(), []byte(`"f:nodeName"`))
+		return entry.Subresource == "" && managesNodeName(entry)
 	})
+}
+
+// managesNodeName reports whether the entry includes the field spec.nodeName.
+func managesNodeName(entry metav1.ManagedFieldsEntry) bool {
+	if entry.FieldsV1 == nil {
+		return false
+	}
+
+	var fields struct {
+		Spec struct {
+			NodeName *struct{} `json:"f:nodeName"`
+		} `json:"f:spec"`
+	}
+	// This can't fail, because the API server has validated the entry.
+	_ = json.Unmarshal(entry.FieldsV1.GetRawBytes(), &fields)
+	return fields.Spec.NodeName != nil
 }
