@@ -1,9 +1,7 @@
 package deleted
 
 import (
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -49,14 +47,11 @@ func hasReplacingController(pod *corev1.Pod) bool {
 // isReplica reports whether a StatefulSet controls the pod.
 func isReplica(pod *corev1.Pod) bool { return kindOf(controllerOf(pod)) == statefulSetKind }
 
-// ordinalSuffix matches the end of the name of a StatefulSet's pod or claim, such as "-0".
-var ordinalSuffix = regexp.MustCompile(`-\d+$`)
-
 // ordinalOf returns the number of a StatefulSet's replica.
 func ordinalOf(replica *corev1.Pod) int {
 	// This can't fail, because the name of a replica ends with its number.
-	number, _ := strconv.Atoi(strings.TrimPrefix(ordinalSuffix.FindString(replica.Name), "-"))
-	return number
+	ordinal, _ := waits.Ordinal(replica.Name)
+	return ordinal
 }
 
 // isOwnedByScaledDownReplica reports whether a StatefulSet with whenScaled: Delete has made a
@@ -71,7 +66,8 @@ func isOwnedByScaledDownReplica(claim *corev1.PersistentVolumeClaim) bool {
 // created. The ordinal in the pod's name sets it apart from other pods that own a healthy claim,
 // such as a build agent that owns its workspace.
 func isReplicaOfClaim(owner metav1.OwnerReference, claim *corev1.PersistentVolumeClaim) bool {
-	isReplicaPod := kindOf(owner) == podKind && ordinalSuffix.MatchString(owner.Name)
+	_, hasOrdinal := waits.Ordinal(owner.Name)
+	isReplicaPod := kindOf(owner) == podKind && hasOrdinal
 	return isReplicaPod && strings.HasSuffix(claim.Name, "-"+owner.Name)
 }
 

@@ -58,24 +58,25 @@ func (w workloads) expectedPods() []*corev1.Pod {
 		}
 		firstOrdinal := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
 		for i := range ptr.Deref(set.Spec.Replicas, 1) {
-			if name := fmt.Sprintf("%s-%d", set.Name, firstOrdinal+i); !existing.Has(name) {
-				expected = append(expected, placeholderPod(set, name))
+			replica := waits.Replica{StatefulSet: set.Name, Ordinal: int(firstOrdinal + i)}
+			if !existing.Has(replica.PodName()) {
+				expected = append(expected, placeholderPod(set, replica))
 			}
 		}
 	}
 	return expected
 }
 
-// placeholderPod returns a pod with the owner and the volumes that the StatefulSet's replica of the
-// given name would have. The volumes of the pod template come first. It is never Ready.
-func placeholderPod(set *appsv1.StatefulSet, name string) *corev1.Pod {
+// placeholderPod returns a pod with the owner and the volumes that the StatefulSet's replica would
+// have. The volumes of the pod template come first. It is never Ready.
+func placeholderPod(set *appsv1.StatefulSet, replica waits.Replica) *corev1.Pod {
 	owner := metav1.NewControllerRef(set, statefulSetKind.WithVersion("v1"))
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name, OwnerReferences: []metav1.OwnerReference{*owner}},
+		ObjectMeta: metav1.ObjectMeta{Name: replica.PodName(), OwnerReferences: []metav1.OwnerReference{*owner}},
 		Spec:       corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
 	}
 	for _, template := range set.Spec.VolumeClaimTemplates {
-		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: template.Name + "-" + name}
+		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: replica.ClaimName(template.Name)}
 		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{
 			Name:         template.Name,
 			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: claim},
@@ -87,29 +88,21 @@ func placeholderPod(set *appsv1.StatefulSet, name string) *corev1.Pod {
 // claimFromTemplate returns the StatefulSet whose template produces the claim name, and the claim
 // that it would create. The replica need not exist. Both results are nil if there is no such set.
 func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.PersistentVolumeClaim) {
-	suffix := ordinalSuffix.FindString(name)
-	if suffix == "" {
-		return nil, nil
-	}
-
 	for _, set := range w.statefulSets {
-		if set.DeletionTimestamp != nil {
+		template, _ := waits.ClaimTemplateOf(name, set.Name, set.Spec.VolumeClaimTemplates)
+		if template == nil || set.DeletionTimestamp != nil {
 			continue
 		}
-		for _, template := range set.Spec.VolumeClaimTemplates {
-			if name != template.Name+"-"+set.Name+suffix {
-				continue
-			}
-			selector := ptr.Deref(set.Spec.Selector, metav1.LabelSelector{})
-			return set, &corev1.PersistentVolumeClaim{
-				ObjectMeta: metav1.ObjectMeta{
-					Namespace:   set.Namespace,
-					Name:        name,
-					Labels:      labels.Merge(template.Labels, selector.MatchLabels),
-					Annotations: maps.Clone(template.Annotations),
-				},
-				Spec: *template.Spec.DeepCopy(),
-			}
+
+		selector := ptr.Deref(set.Spec.Selector, metav1.LabelSelector{})
+		return set, &corev1.PersistentVolumeClaim{
+			ObjectMeta: metav1.ObjectMeta{
+				Namespace:   set.Namespace,
+				Name:        name,
+				Labels:      labels.Merge(template.Labels, selector.MatchLabels),
+				Annotations: maps.Clone(template.Annotations),
+			},
+			Spec: *template.Spec.DeepCopy(),
 		}
 	}
 	return nil, nil
@@ -124,7 +117,8 @@ func (w workloads) claimsOfSameReplica(claim string, expectedPods []*corev1.Pod)
 		return nil
 	}
 
-	replica := placeholderPod(set, set.Name+ordinalSuffix.FindString(claim))
+	_, owner := waits.ClaimTemplateOf(claim, set.Name, set.Spec.VolumeClaimTemplates)
+	replica := placeholderPod(set, owner)
 	if !w.isFromTemplate(claim, expectedPods) {
 		// The replica was scaled away, so no pod ties its own claims to those that all replicas share.
 		shared := len(set.Spec.Template.Spec.Volumes)

@@ -81,7 +81,7 @@ func (c *Cluster) waitForWorkload(owner *workloadSummary, claim types.Namespaced
 	}
 
 	events := c.Events[owner.kind].bestEffort()[owner.uid]
-	template, podName := owner.templateOf(claim.Name)
+	template, replica := owner.templateOf(claim.Name)
 	if template == nil {
 		// All pods of the workload share the PVC, so any missing pod counts.
 		return c.waitForCreation(owner, "a pod", c.quoteFailure(lastFailureToCreatePod(events)))
@@ -92,11 +92,12 @@ func (c *Cluster) waitForWorkload(owner *workloadSummary, claim types.Namespaced
 		failure := createStep.currentFailure(eventsMentioning(events, claim.Name))
 		return c.waitForCreation(owner, "it", c.quoteFailure(failure))
 	}
+	podName := replica.PodName()
 	if slices.ContainsFunc(c.Pods.bestEffort()[claim], func(pod *corev1.Pod) bool { return pod.Name == podName }) {
 		return Wait{}
 	}
 	for _, claimTemplate := range owner.claimTemplates {
-		claimName := claimTemplate.Name + "-" + podName
+		claimName := replica.ClaimName(claimTemplate.Name)
 		if c.isClaimMissing(claim.Namespace, claimName) {
 			w := newWaitf(Transient, "",
 				"%s has not created pod %s, whose other PVC %s does not exist", owner, podName, claimName)

@@ -67,6 +67,7 @@
 // # Helpers
 //
 //   - pods.go indexes pods by PVC. podstate.go and containers.go interpret their status.
+//   - replica.go knows how a StatefulSet names its pods and PVCs.
 //   - nodes.go checks the state of nodes, and selectors.go evaluates node selectors.
 //   - events.go decides which events still apply. sidecarwarnings.go lists the sidecar's Warnings.
 //   - text.go builds and compares causes, and unreadable.go describes failed requests.

@@ -2,8 +2,6 @@ package waits
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -150,20 +148,14 @@ func (w *workloadSummary) hasClaimTemplate(name string) bool {
 	})
 }
 
-// templateOf returns the template from which a StatefulSet creates the named PVC, and the name of
-// the pod that gets the PVC. The template is nil if the PVC belongs to none of the wanted pods.
-func (w *workloadSummary) templateOf(claimName string) (_ *corev1.PersistentVolumeClaim, podName string) {
-	for i := range w.claimTemplates {
-		// Such a PVC is named <template>-<StatefulSet>-<ordinal>.
-		suffix, found := strings.CutPrefix(claimName, w.claimTemplates[i].Name+"-"+w.key.Name+"-")
-		if !found {
-			continue
-		}
-		if ordinal, err := strconv.Atoi(suffix); err == nil && w.wantsOrdinal(ordinal) {
-			return &w.claimTemplates[i], w.key.Name + "-" + suffix
-		}
+// templateOf returns the template from which a StatefulSet creates the named PVC, and the replica
+// that gets the PVC. The template is nil if the PVC belongs to none of the wanted pods.
+func (w *workloadSummary) templateOf(claimName string) (*corev1.PersistentVolumeClaim, Replica) {
+	template, replica := ClaimTemplateOf(claimName, w.key.Name, w.claimTemplates)
+	if template == nil || !w.wantsOrdinal(replica.Ordinal) {
+		return nil, Replica{}
 	}
-	return nil, ""
+	return template, replica
 }
 
 // wantsOrdinal reports whether a StatefulSet should have a pod with this ordinal.
@@ -177,7 +169,7 @@ func (w *workloadSummary) claimsThroughNextPod() []types.NamespacedName {
 	var keys []types.NamespacedName
 	for _, template := range w.claimTemplates {
 		for i := range int(w.existingPods) + 1 {
-			name := template.Name + "-" + w.key.Name + "-" + strconv.Itoa(w.firstOrdinal+i)
+			name := Replica{StatefulSet: w.key.Name, Ordinal: w.firstOrdinal + i}.ClaimName(template.Name)
 			keys = append(keys, types.NamespacedName{Namespace: w.key.Namespace, Name: name})
 		}
 	}
