@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -87,6 +88,18 @@ func (e *Explanation) failAt(checkType, cause string) {
 		if check.Result == CheckNotReached {
 			check.Result = CheckPassed
 		}
+	}
+}
+
+// refuseAt is failAt for a check at which the sidecar gives up the attempt before it calls the driver.
+func (e *Explanation) refuseAt(checkType, cause string) {
+	e.failAt(checkType, cause)
+	e.Answer = AnswerRefuse
+
+	// The sidecar may be of a release that spells commands differently, so they are left out.
+	e.refusal = cause
+	if commands := hint.FindCommands(cause); len(commands) > 0 {
+		e.refusal = cause[:commands[0][0]]
 	}
 }
 

@@ -89,9 +89,8 @@ func (x *Explainer) explainFailedPlan(
 		// would then get an empty volume.
 		cause = waits.CauseVelero
 	}
-	expl.failAt(checkType, cause)
 
-	expl.Answer = AnswerRefuse
+	expl.refuseAt(checkType, cause)
 	if outcome.Of(planErr) == outcome.NotOurs {
 		expl.Answer = AnswerNothing // A volume populator provisions the claim.
 	}

@@ -113,8 +113,7 @@ func (x *Explainer) explainResume(ctx context.Context, expl *ClaimExplanation, o
 
 	class := x.Reader.Cache.Class(plan.Class.Name)
 	if cause := x.Reader.Settings.SecretsChanged(plan, class, expl.Claim, x.Reader.Translator); cause != "" {
-		expl.failAt(checkSecretsUnchanged.Type, cause)
-		expl.Answer = AnswerRefuse
+		expl.refuseAt(checkSecretsUnchanged.Type, cause)
 		expl.addNotef("The operation of an earlier process continues when the StorageClass names these secrets again. "+
 			"Otherwise you can end it, but the driver may then keep a volume without a PersistentVolume. %s",
 			remedy.Forget())

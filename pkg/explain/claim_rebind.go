@@ -96,8 +96,7 @@ func (e *ClaimExplanation) setRebindAnswer() {
 	}
 	if decision.Action == rebind.AwaitUser {
 		// Somebody has to choose a volume or correct an object.
-		e.failAt(checkEarlierVolumeFits.Type, decision.Cause.Error())
-		e.Answer = AnswerRefuse
+		e.refuseAt(checkEarlierVolumeFits.Type, decision.Cause.Error())
 		return
 	}
 	if decision.Action == rebind.AwaitHandover {

@@ -56,10 +56,8 @@ func (x *Explainer) statusFromChecks(expl *Explanation) (status Status, cause st
 	unknownCause := expl.firstCause(CheckUnknown)
 
 	// The real sidecar may accept a request that is refused under the assumed configuration. Such a
-	// refusal is certain only if the real sidecar has reported the same cause in an event. The commands
-	// aren't compared, because the sidecar may be of a release that spells them differently.
-	beforeCommands, _, _ := strings.Cut(failedCause, "`kubectl ")
-	isConfirmedByEvent := expl.LastFailure != nil && strings.Contains(expl.LastFailure.Message, beforeCommands)
+	// refusal is certain only if the real sidecar has reported it in an event.
+	isConfirmedByEvent := expl.LastFailure != nil && strings.Contains(expl.LastFailure.Message, expl.refusal)
 	isUncertainRefusal := expl.Answer == AnswerRefuse && x.hasAssumptions() && !isConfirmedByEvent
 
 	switch {

@@ -43,7 +43,7 @@ func TestStatus(t *testing.T) {
 		x := Explainer{Reader: &lookup.Reader{}, Surroundings: &Surroundings{Running: CheckPassed, Assumed: tc.assumed}}
 		e := &Explanation{Answer: AnswerCreate, Checks: []Check{tc.check}, LastFailure: tc.failure}
 		if tc.check.Result == CheckFailed {
-			e.Answer = AnswerRefuse
+			e.refuseAt(tc.check.Type, tc.check.Cause)
 		}
 		x.observeSidecar(e, x.sidecarHealth("", tc.record), tc.record)
 		x.conclude(e)

@@ -96,12 +96,12 @@ func (x *Explainer) explainDeleteRequest(expl *VolumeExplanation, verdict guard.
 	deletion, passed, err := provisioning.PlanDeletion(facts, x.Reader.Settings, x.Reader.Translator)
 	if err != nil {
 		failedCheck := provisioning.DeletionChecks()[passed]
-		expl.failAt(failedCheck.Type, err.Error())
 		if outcome.Of(err) == outcome.NotOurs {
+			expl.failAt(failedCheck.Type, err.Error())
 			expl.Status = StatusUnknown // The sidecar of another node deletes the volume.
 			return false
 		}
-		expl.Answer = AnswerRefuse
+		expl.refuseAt(failedCheck.Type, err.Error())
 		expl.addWideNotef("The PersistentVolume gets an event with the cause. It is retried %s.", x.describeBackoff())
 		return false
 	}
