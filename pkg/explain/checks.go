@@ -94,6 +94,11 @@ func (e *Explanation) failAt(checkType, cause string) {
 // refuseAt is failAt for a check at which the sidecar gives up the attempt before it calls the driver.
 func (e *Explanation) refuseAt(checkType, cause string) {
 	e.failAt(checkType, cause)
+	e.refuse(cause)
+}
+
+// refuse sets the answer AnswerRefuse, and notes the cause by which an event can confirm it.
+func (e *Explanation) refuse(cause string) {
 	e.Answer = AnswerRefuse
 
 	// The sidecar may be of a release that spells commands differently, so they are left out.

@@ -173,7 +173,7 @@ func (x *Explainer) replan(
 			"the StorageClass or the selected node has changed, and the new request is unknown: %v", rebuilt.Err)
 		return nil
 	case rebuilt.Err != nil:
-		expl.Answer = AnswerRefuse
+		expl.refuse(rebuilt.Err.Error())
 		expl.Cause = fmt.Sprintf(
 			"the StorageClass or the selected node has changed, and no new request can be made: %v", rebuilt.Err)
 		return nil

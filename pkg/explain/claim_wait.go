@@ -199,7 +199,7 @@ func (x *Explainer) observeSecret(ctx context.Context, expl *ClaimExplanation) {
 		expl.Cause = fmt.Sprintf("secret %s/%s does not exist", ref.Namespace, ref.Name)
 		expl.addClusterCheck(checkType, statement, CheckFailed, expl.Cause)
 		if expl.Answer == AnswerCreate {
-			expl.Answer = AnswerRefuse
+			expl.refuse(expl.Cause)
 		}
 	default:
 		cause := fmt.Sprintf("secret %s/%s cannot be checked: %v", ref.Namespace, ref.Name, err)

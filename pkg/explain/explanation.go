@@ -68,7 +68,7 @@ type Explanation struct {
 	// shortNotes are the Notes that the table shows even without -o wide. They are about this object
 	// in particular, while the other Notes describe the ordinary procedure.
 	shortNotes []string
-	// refusal is the part of a refusal's cause that the sidecar's event would have too; see refuseAt.
+	// refusal is the part of a refusal's cause that the sidecar's event would have too; see refuse.
 	refusal string
 	// wait is why the object waits, as the command status reports it. It is zero if the object waits
 	// for nothing.

@@ -1,13 +1,17 @@
 package explain
 
 import (
+	"context"
 	"strings"
 	"testing"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 func TestStatus(t *testing.T) {
@@ -50,5 +54,26 @@ func TestStatus(t *testing.T) {
 		if e.Status != tc.want || !strings.Contains(e.Cause, tc.cause) {
 			t.Errorf("%s: %s because of %q, want %s because of %q", name, e.Status, e.Cause, tc.want, tc.cause)
 		}
+	}
+}
+
+// The sidecar may not need the Secret at all, so an unrelated failure must not confirm the refusal.
+func TestAnotherFailureDoesNotConfirmAMissingSecret(t *testing.T) {
+	t.Parallel()
+	x := Explainer{
+		Surroundings: &Surroundings{Running: CheckPassed, Assumed: []string{"x"}},
+		SecretExists: func(_ context.Context, _, name string) error {
+			return apierrors.NewNotFound(corev1.Resource("secrets"), name)
+		},
+	}
+	e := &ClaimExplanation{Plan: &provisioning.Plan{}}
+	e.Plan.Secrets.Provisioner = &corev1.SecretReference{Namespace: "shop", Name: "key"}
+	e.Answer = AnswerCreate
+	e.LastFailure = &Failure{Reason: "ProvisioningFailed", Message: "full"}
+
+	x.observeSecret(t.Context(), e)
+
+	if status, cause := x.statusFromChecks(&e.Explanation); status != StatusFailing {
+		t.Errorf("%s because of %q, want %s", status, cause, StatusFailing)
 	}
 }
