@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// maxSpacing bounds Machine.Spacing.
+	// maxSpacing caps Machine.Spacing, which is otherwise the timeout of a CreateVolume call.
 	maxSpacing = time.Minute
-	// spacingsToSettle is the number of spacings after which a call is assumed to have ended in the driver.
+	// spacingsToSettle is the number of such timeouts after which a call is assumed to have ended
+	// in the driver.
 	spacingsToSettle = 3
 )
 
@@ -21,17 +22,22 @@ type Call struct {
 	// Outcome is Done, Failed, Reschedule or Background.
 	Outcome outcome.Outcome
 	Code    codes.Code
-	// MayBeRunning reports that this call, or another one for the volume, may still be running in the driver or has created a volume.
+	// MayBeRunning reports that this call, or another one for the same volume, may still be running
+	// in the driver or has created a volume.
 	MayBeRunning bool
-	// CutOff reports that the call ended by our deadline or a lost connection, and not by a status of the driver.
+	// CutOff reports that the call was ended by the sidecar's timeout or by a lost connection,
+	// rather than by a response from the driver.
 	CutOff bool
 }
 
-// Calls summarizes the CreateVolume calls of an operation. It is zero before the first call has ended.
+// Calls summarizes the CreateVolume calls for one claim, which together are called an operation. It
+// is zero until the first call has ended.
 //
-// The CSI specification requires that a call is repeated until its result is known. An operation is open from the first
-// call without a final answer on. While its claim lives, only OK ends it. For an orphaned operation a final error is
-// enough, once no other call can be running.
+// The CSI specification requires a call to be repeated until its result is known. An operation is
+// therefore "open" from the first call that ends without a final answer, such as a timeout. While
+// the claim needs the volume, a final error doesn't end an open operation. If the claim no longer
+// needs it, the operation is "orphaned", and a final error ends it once no other call can be
+// running.
 type Calls struct {
 	// Unanswered reports that the operation is open: some call, not necessarily the last one, has ended
 	// without a final answer.
@@ -44,39 +50,44 @@ type Calls struct {
 	LastInvalid bool
 	// since is the end of the last call that may be running.
 	since time.Time
-	// idle reports that the last answer has shown that the driver is not at work on the volume.
+	// idle reports that the last answer showed that the driver is not working on the volume.
 	idle bool
 }
 
-// unknownCalls returns the summary of calls whose results are unknown and which may be running.
+// unknownCalls returns the summary for calls whose results are unknown, and which may still be
+// running.
 func unknownCalls(now time.Time) Calls {
 	return Calls{Unanswered: true, MayBeRunning: true, since: now}
 }
 
-// after returns the summary with one more failed call.
-func (p Calls) after(c Call, now time.Time) Calls {
-	p.LastFinal = c.Outcome == outcome.Failed || c.Outcome == outcome.Reschedule
-	p.LastInvalid = p.LastFinal && c.Code == codes.InvalidArgument
-	p.Unanswered = p.Unanswered || !p.LastFinal
-	p.idle = !c.MayBeRunning
-	if c.MayBeRunning {
-		p.MayBeRunning = true
-		p.since = now
+// after returns the summary with one more failed call added.
+func (c Calls) after(call Call, now time.Time) Calls {
+	c.LastFinal = call.Outcome == outcome.Failed || call.Outcome == outcome.Reschedule
+	c.LastInvalid = c.LastFinal && call.Code == codes.InvalidArgument
+	c.Unanswered = c.Unanswered || !c.LastFinal
+
+	c.idle = !call.MayBeRunning
+	if call.MayBeRunning {
+		c.MayBeRunning = true
+		c.since = now
 	}
-	return p
+	return c
 }
 
-// settledBy reports whether the last call ends an orphaned operation. A refusal of the credentials says nothing about the
-// volume.
-func (p Calls) settledBy(last Call, spacing time.Duration) bool {
+// settledBy reports whether the last call ends an orphaned operation: it got a final error, and
+// began after earlier calls had time to end. An error about credentials doesn't count, because it
+// says nothing about the volume.
+func (c Calls) settledBy(last Call, spacing time.Duration) bool {
 	aboutVolume := last.Code != codes.Unauthenticated && last.Code != codes.PermissionDenied
-	return p.LastFinal && aboutVolume && p.Wait(last.Start, spacing) == 0
+	return c.LastFinal && aboutVolume && c.Wait(last.Start, spacing) == 0
 }
 
-// Wait returns the delay after which the final answer of a new call counts.
-func (p Calls) Wait(now time.Time, spacing time.Duration) time.Duration {
-	if !p.MayBeRunning {
+// Wait returns how much longer an earlier call is assumed to be running in the driver. A final
+// error is conclusive only for a call that begins after that. spacing is the result of
+// Machine.Spacing.
+func (c Calls) Wait(now time.Time, spacing time.Duration) time.Duration {
+	if !c.MayBeRunning {
 		return 0
 	}
-	return max(0, p.since.Add(spacingsToSettle*spacing).Sub(now))
+	return max(0, c.since.Add(spacingsToSettle*spacing).Sub(now))
 }

@@ -1,17 +1,20 @@
-// Package provisioning decides how volumes are created for claims, and deleted with their PersistentVolumes. It does no I/O and never changes
-// the objects that it gets. The controllers carry out its decisions, and "csi-provisioner explain" shows them.
+// Package provisioning decides how volumes are created for PersistentVolumeClaims ("claims"), and
+// how they are deleted with their PersistentVolumes. It does no I/O and never changes the objects
+// that it gets. The controllers carry out its decisions, and "csi-provisioner explain" shows them.
 //
-// Before the first call:
+// Before the first CreateVolume call:
 //
 //   - need.go decides whether a claim needs a volume.
 //   - plan.go builds the CreateVolume request, with the steps in checks.go, names.go and place.go.
 //
-// The state machine of an operation, from the first call to the saved PersistentVolume:
+// An operation consists of all CreateVolume calls for one claim. A state machine follows it from
+// the first call to the saved PersistentVolume:
 //
 //   - state.go and input.go declare its states, inputs and actions.
 //   - step.go begins an operation, step_creating.go handles the result of a call, and step_unsaved.go
-//     that of saving the PersistentVolume.
-//   - step_open.go continues an open operation, with calls.go, replan.go and rejected.go.
+//     the result of saving the PersistentVolume.
+//   - step_open.go continues an open operation, which is one whose volume may exist although its
+//     calls have failed. It relies on calls.go, replan.go and rejected.go.
 //
 // provisioner/doc.go defines the terms, and traces a call that times out through these files.
 // docs/design/operations.md has the rules and their reasons.

@@ -6,131 +6,172 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Input is an event for the state machine. An input that does not fit the state changes nothing.
+// Input is something that has happened to a PersistentVolumeClaim or to its operation, which
+// consists of all CreateVolume calls for that claim. Machine.Step responds to it with a new state
+// and with actions. An input that does not fit the current state changes nothing.
 type Input interface{ input() }
 
-// Inputs before the driver is called.
+// These inputs arrive before the driver is called.
 type (
-	// Planned: the claim needs a volume, and the plan, the secret and the source are ready.
+	// Planned means that the claim needs a volume, and that the plan, the Secret and the data
+	// source are ready.
 	Planned struct{ Plan *Plan }
-	// Ignored: this driver cannot provision the claim. Source is the data source of a populator; nil if the StorageClass
-	// does not exist.
+
+	// Ignored means that this driver cannot provision the claim.
 	Ignored struct {
-		Claim  *corev1.PersistentVolumeClaim
+		Claim *corev1.PersistentVolumeClaim
+		// Source is the data source that a volume populator handles. It is nil if the claim is
+		// ignored because its StorageClass does not exist.
 		Source *PopulatorSource
 	}
-	// NotNeeded: the claim is bound, deleted, or needs no volume of this driver.
+
+	// NotNeeded means that the claim is bound, is deleted, or needs no volume from this driver.
 	NotNeeded struct{}
-	// Recorded: a Lease has the operation. Unprotected reports that it cannot be recorded, and that the driver is called
-	// nevertheless.
+
+	// Recorded means that the operation is stored in a Lease. If Unprotected is set, it could not
+	// be stored, and goes ahead without protection against a crash.
 	Recorded struct{ Unprotected bool }
-	// Withdrawn: the call is cancelled before it is sent.
+
+	// Withdrawn means that the call was canceled before it was sent.
 	Withdrawn struct {
 		// Deprecated: Changed has no effect; the next attempt makes a new plan in any case.
 		Changed bool
 	}
-	// Recovered: an earlier process has not finished the operation. PV is the name of its PersistentVolume; empty if it
-	// does not exist. Unprotected reports that the operation cannot be recorded.
+
+	// Recovered means that an earlier process has left the record of an operation behind.
 	Recovered struct {
-		Plan        *Plan
-		PV          string
+		Plan *Plan
+		// PV is the name of the operation's PersistentVolume, or empty if that does not exist.
+		PV string
+		// Unprotected reports that the operation cannot be recorded in a Lease.
 		Unprotected bool
 		Progress    Progress
 		Takeover    Takeover
 	}
 )
 
-// Inputs about calls.
+// These inputs are about CreateVolume calls and their retries.
 type (
-	// Observed: the claim of an open operation was read. An Unsaved operation gets this input instead
-	// of PVRefused if its class was corrected, and is open again.
+	// Observed means that the claim of an open operation has been read again. An operation is open
+	// once a call has ended without a final answer, so that its volume may exist. An Unsaved
+	// operation gets this input instead of PVRefused if its class has changed, and is then open
+	// again.
 	Observed struct {
 		Standing Standing
-		// Plan is what a living claim asks for now; nil if no plan can be made. Err is set if that is so although the
-		// recorded request is not wanted any more.
+		// Plan is what the claim asks for now. It is nil if the claim doesn't need the volume now,
+		// or if no plan can be made.
 		Plan *Plan
-		Err  error
-		// NodeGone reports that SelectedNode does not exist.
+		// Err is why no plan can be made. It is set only if the recorded request is no longer
+		// wanted either.
+		Err          error
 		SelectedNode string
-		NodeGone     bool
-		// Changed reports that the content of the class is not the recorded one or, for a living claim, that of the
-		// VolumeAttributesClass or the selected node.
+		// NodeGone reports that SelectedNode does not exist.
+		NodeGone bool
+		// Changed reports that the content of the StorageClass differs from the recorded one. If
+		// the claim still needs the volume, a change of the VolumeAttributesClass or of the
+		// selected node counts too.
 		Changed bool
 
 		topology topologyState
 	}
-	// Retried: the secret and the source are ready for the call of PrepareCall.
+
+	// Retried means that the Secret and the data source are ready for another call. Its fields have
+	// the same meaning as in PrepareCall, to which it responds.
 	Retried struct {
-		Plan              *Plan
-		Replaces, Changed bool
+		Plan     *Plan
+		Replaces bool
+		Changed  bool
 	}
-	// Abandoned: the operation must end although its volume may exist.
+
+	// Abandoned means that the operation must end although its volume may exist.
 	Abandoned struct {
 		Reason ReportReason
 		Cause  string
 	}
-	// Created: the driver has created the volume.
+
+	// Created means that the driver has created the volume.
 	Created struct {
 		PV     *corev1.PersistentVolume
 		Handle string
 	}
-	// Failed: an attempt has failed. Call is nil if the driver was not called.
+
+	// Failed means that an attempt to provision the claim has failed.
 	Failed struct {
 		Claim *corev1.PersistentVolumeClaim
 		Err   error
-		Call  *Call
-		// Deleted reports that the operation is orphaned; see IsOrphaned.
+		// Call is nil if the driver was not called.
+		Call *Call
+		// Deleted reports that the operation is orphaned, which means that the claim no longer
+		// needs the volume. Despite the name, that includes a bound claim (see IsOrphaned).
 		Deleted bool
-		// SecretVersion is the resource version of the provisioner secret; empty for none.
+		// SecretVersion is the resource version of the provisioner Secret, if there is one.
 		SecretVersion string
 	}
-	// Interrupted: the worker has panicked.
+
+	// Interrupted means that the worker has panicked.
 	Interrupted struct{}
-	// Stuck: the request of an earlier process must not be sent again.
+
+	// Stuck means that the request of an earlier process must not be sent again for now.
 	Stuck struct{ Cause string }
-	// OperationEnded: an administrator has ended the operation, or another process continues it.
+
+	// OperationEnded means that an administrator has ended the operation, or that another process
+	// has taken it over.
 	OperationEnded struct{ ByAdministrator bool }
-	// NodeUnset: the selected node was removed from the claim. If Removed is false, another node is selected.
+
+	// NodeUnset is the result of UnsetNode. Removed is false if the claim no longer named that
+	// node, or could not be updated.
 	NodeUnset struct{ Removed bool }
 )
 
-// Inputs about the PersistentVolume.
+// These inputs are about saving the PersistentVolume.
 type (
-	// PVExists: the PersistentVolume of the operation exists. Claim is the current version of the claim; nil if it does
-	// not exist.
+	// PVExists means that the PersistentVolume of the operation exists.
 	PVExists struct {
-		Name  string
+		Name string
+		// Claim is the current version of the claim, or nil if it does not exist.
 		Claim *corev1.PersistentVolumeClaim
-		// Retained reports that it was saved with Retain because the operation is unattended.
+		// Retained reports that the PersistentVolume was saved with the reclaim policy Retain,
+		// because another provisioner may have served the claim (see Progress.Unattended).
 		Retained bool
-		// Orphaned reports that it was saved for a claim that has no use for it.
+		// Orphaned reports that the PersistentVolume was saved for a claim that no longer needs it.
 		Orphaned bool
 	}
-	// PVRefused: the API server has not accepted the PersistentVolume. Unwanted reports that the claim is deleted and the
-	// reclaim policy is Delete. Invalid reports that no retry can succeed.
+
+	// PVRefused means that the API server has not accepted the PersistentVolume.
 	PVRefused struct {
-		Err               error
-		Unwanted, Invalid bool
-		// Orphaned is the result of IsOrphaned.
+		Err error
+		// Unwanted reports that the claim is deleted and the reclaim policy is Delete.
+		Unwanted bool
+		// Invalid reports that no retry can succeed.
+		Invalid bool
+		// Orphaned reports that the claim no longer needs the volume (see IsOrphaned).
 		Orphaned bool
 	}
-	// VolumeInUse: the volume is withheld, which means that it is neither saved nor deleted. It belongs to
-	// another PersistentVolume, or it is unusable and may hold older data. The same goes for the directory
-	// of an orphaned operation. If outcome.Slow reports true for Err, a living claim is Blocked.
+
+	// VolumeInUse means that the volume must be neither saved nor deleted. Either it belongs to
+	// another PersistentVolume, or it is unusable and may hold older data. An orphaned operation
+	// also gets this input if another PersistentVolume has its directory.
 	VolumeInUse struct {
+		// Err is the cause. If outcome.Slow reports true for it, a claim that still needs a volume
+		// becomes Blocked.
 		Err error
-		// SecretVersion is the resource version of the provisioner secret; empty for none.
+		// SecretVersion is the resource version of the provisioner Secret, if there is one.
 		SecretVersion string
 	}
-	// VolumeExtra: another process has created a volume for the claim, and its PersistentVolume exists.
+
+	// VolumeExtra means that another process has already created a different volume for the claim,
+	// and has saved its PersistentVolume.
 	VolumeExtra struct{ Err error }
-	// VolumeDeleted: DeleteVolume was called for the volume of the operation. A non-nil Err means that the volume still
-	// exists.
+
+	// VolumeDeleted is the result of DeleteVolume. If Err is not nil, the volume may still exist.
 	VolumeDeleted struct{ Err error }
 )
 
-// PopulatorSource is a data source that a populator handles.
-type PopulatorSource struct{ Kind, Name string }
+// PopulatorSource is a data source that a volume populator handles.
+type PopulatorSource struct {
+	Kind string
+	Name string
+}
 
 func (Planned) input()        {}
 func (Ignored) input()        {}
@@ -153,51 +194,70 @@ func (VolumeInUse) input()    {}
 func (VolumeExtra) input()    {}
 func (VolumeDeleted) input()  {}
 
-// Action is an action of the controller. The actions of a step are carried out in their order. The result of
-// RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume and UnsetNode is the next Input; each of these is
-// the last action of its step.
+// Action is something that the controller must do after a step of the state machine. The actions of
+// a step are carried out in order. RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume
+// and UnsetNode have a result, which is the next Input, so each of them is the last action of its
+// step.
 //
 //sumtype:decl
 type Action interface{ action() }
 
-// The actions.
+// These are the actions that the state machine can ask for.
 type (
-	// RecordOperation writes the operation to a Lease. WithdrawOperation cancels that, and EndOperation removes the
-	// operation from its Lease.
-	RecordOperation   struct{}
+	// RecordOperation writes the operation to a Lease.
+	RecordOperation struct{}
+
+	// WithdrawOperation cancels RecordOperation before the first call.
 	WithdrawOperation struct{}
-	EndOperation      struct {
-		// HoldUntil is until when the record stays and holds back the deletion of the volume; zero for not at all.
+
+	// EndOperation removes the operation from its Lease.
+	EndOperation struct {
+		// HoldUntil keeps the record in the Lease until that time, which delays the deletion of the
+		// volume. If it is zero, the record is not kept.
 		HoldUntil time.Time
 	}
-	// PrepareCall gets the secret and the source ready for a further call. Replaces reports that the request differs from
-	// the recorded one, and Changed that the class or the node does, so that the backoff starts again.
+
+	// PrepareCall gets the Secret and the data source ready for another call.
 	PrepareCall struct {
-		Plan              *Plan
-		Replaces, Changed bool
+		Plan *Plan
+		// Replaces reports that the request differs from the recorded one.
+		Replaces bool
+		// Changed reports that the StorageClass, the VolumeAttributesClass or the selected node has
+		// changed, which resets the backoff.
+		Changed bool
 	}
-	// Report tells the administrator to look for a volume: with the event, an error line and a counter.
+
+	// Report asks the administrator to look for a volume, through the event, a logged error and
+	// metrics.
 	Report struct {
 		Plan   *Plan
 		Reason ReportReason
 		Event  Event
 	}
+
 	// CreateVolume calls the driver.
 	CreateVolume struct{}
+
 	// SavePV creates the PersistentVolume.
 	SavePV struct{}
-	// DeleteVolume deletes a volume without a PersistentVolume. Extra reports that the claim has another volume.
+
+	// DeleteVolume deletes a volume that has no PersistentVolume. Extra reports that the claim has
+	// another volume.
 	DeleteVolume struct{ Extra bool }
-	// UnsetNode removes the selected node from the claim if it is still this one.
+
+	// UnsetNode removes the selected node from the claim, if the claim still names this node.
 	UnsetNode struct{ Node string }
+
 	// ReleaseSource removes the finalizer from the source snapshot if no other claim needs it.
 	ReleaseSource struct{ Plan *Plan }
+
 	// RecordEvent records an event on the claim.
 	RecordEvent struct{ Event Event }
+
 	// Requeue adds the claim to the queue again.
 	Requeue struct {
 		Delay Delay
-		// After is the delay for DelayExactly; zero for none.
+		// After is the delay for DelayExactly. Zero requeues the claim immediately.
 		After time.Duration
 	}
 )

@@ -7,16 +7,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// This file has the rules for a PersistentVolume that is rejected while its class changes.
-
-// rejectedPV is what an operation knew before it was reopened. No Lease has it. The zero value is none.
+// rejectedPV is a PersistentVolume that the API server has rejected, for example because a policy
+// forbids one of its mount options. If the StorageClass then changes, the operation (the
+// CreateVolume calls for one claim) is reopened to try a new request. It remembers the rejected
+// PersistentVolume in case the driver refuses that request.
+//
+// This is kept only in memory. The zero value means that there is nothing to return to.
 type rejectedPV struct {
 	plan   *Plan
 	pv     *corev1.PersistentVolume
 	handle string
 }
 
-// reopen sends the changed class to the driver, because only the driver can say what volume that gives.
+// reopen makes the operation call CreateVolume again with the changed class, because only the
+// driver can say which volume results from that.
 func (s Unsaved) reopen() (State, []Action) {
 	op := s.Operation
 	op.rejected = rejectedPV{plan: s.Plan, pv: s.PV, handle: s.Handle}
@@ -26,8 +30,8 @@ func (s Unsaved) reopen() (State, []Action) {
 	return Uncertain{op}, []Action{Requeue{}}
 }
 
-// returnsToRejected reports whether the failed call shows that the rejected PersistentVolume is the
-// only way to a volume for the claim, or to the deletion of that volume.
+// returnsToRejected reports whether the failed call shows that saving the rejected PersistentVolume
+// is the only way left to give the claim a volume, or to get that volume deleted.
 func (op Operation) returnsToRejected(in Failed, spacing time.Duration) bool {
 	// A call that may still be running could create a second volume, which only a retry would reveal.
 	if op.rejected.pv == nil || !op.Calls.settledBy(*in.Call, spacing) {
@@ -36,10 +40,12 @@ func (op Operation) returnsToRejected(in Failed, spacing time.Duration) bool {
 	return in.Deleted || in.Call.Code == codes.AlreadyExists || in.Call.Code == codes.InvalidArgument
 }
 
-// returnToRejected records the earlier request again, and then retries its PersistentVolume.
+// returnToRejected writes the earlier request back to the operation's Lease, and then retries
+// saving its PersistentVolume.
 func (op Operation) returnToRejected(cause error) (State, []Action) {
 	rejected := op.rejected
-	// With the digest of the class that was just tried, only a further change reopens the operation.
+	// The plan keeps the digest of the class that was just tried, so that only a further change of
+	// the class reopens the operation.
 	plan := *rejected.plan
 	plan.ClassDigest = op.Plan.ClassDigest
 

@@ -18,7 +18,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// topologyState says whether the first segment of a recorded request is still one to ask for.
+// topologyState says whether the most preferred topology segment of an earlier CreateVolume request
+// still applies.
 type topologyState int
 
 const (
@@ -27,30 +28,37 @@ const (
 	topologyOutdated
 )
 
-// Replan returns the input for an open operation whose claim lives and has a class. The volume keeps the name in
-// recorded; if that is empty, it gets the name that the flags give it now.
-func Replan(recorded *Plan, f Facts, s Settings) Observed {
+// Replan plans the CreateVolume request again for a claim whose earlier calls may have created a
+// volume, and returns the result as an input for the state machine. recorded is the plan of those
+// calls. The claim must still need the volume, and its StorageClass must exist.
+//
+// The volume keeps the name in recorded. If that is empty, it gets the name that the flags produce
+// now.
+func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
 	in := Observed{
-		SelectedNode: f.SelectedNode, NodeGone: errors.Is(f.RequirementErr, topology.ErrNodeGone),
-		Changed: classOrNodeChanged(recorded, newPlan(f, s)) ||
-			f.VAC != nil && !maps.Equal(recorded.Request.GetMutableParameters(), f.VAC.Parameters),
+		SelectedNode: facts.SelectedNode,
+		NodeGone:     errors.Is(facts.RequirementErr, topology.ErrNodeGone),
+		Changed: classOrNodeChanged(recorded, newPlan(facts, settings)) ||
+			facts.VAC != nil && !maps.Equal(recorded.Request.GetMutableParameters(), facts.VAC.Parameters),
 	}
+
 	switch {
-	case f.RequirementErr != nil, f.TranslateErr != nil, f.SourceErr != nil:
+	case facts.RequirementErr != nil, facts.TranslateErr != nil, facts.SourceErr != nil:
 		// The current requirement is not known, so in.topology stays topologyUnknown.
-	case isOutdated(recorded, f.Requirement):
+	case isOutdated(recorded, facts.Requirement):
 		// The recorded request prefers a segment that a new request would not ask for.
 		in.topology = topologyOutdated
 	default:
 		// The recorded request has no topology, or one that still applies.
 		in.topology = topologyCurrent
 	}
-	plan, _, err := makePlan(f, s, recorded.VolumeName())
+
+	plan, _, err := makePlan(facts, settings, recorded.VolumeName())
 	switch {
 	case err == nil:
 		// Operation.NextRequest chooses between this plan and the recorded one.
 		in.Plan = plan
-	case in.NodeGone, apierrors.IsNotFound(f.VACErr), isSourceGone(f):
+	case in.NodeGone, apierrors.IsNotFound(facts.VACErr), isSourceGone(facts):
 		// An object is gone, so there is no new plan. That is no error, because the recorded request
 		// can still be repeated, and Operation.leaveLostNode deals with the node.
 	case in.Changed:
@@ -60,17 +68,20 @@ func Replan(recorded *Plan, f Facts, s Settings) Observed {
 	return in
 }
 
+// isSourceGone reports whether the claim has a data source that was not found.
 func isSourceGone(f Facts) bool {
 	return f.Source.Kind != source.None && f.Snapshot == nil && f.SourceClaim == nil && f.ContentErr == nil
 }
 
-// isOutdated reports whether the first segment of the recorded request is no longer that of its selected node or,
-// without one, no longer in the current requirement.
+// isOutdated reports whether the most preferred segment of the recorded request no longer applies.
+// With a selected node, it must still be that node's segment, which comes first in the current
+// requirement. Without one, it may be anywhere in the requirement.
 func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 	first := recorded.FirstTopology()
 	if first == nil {
 		return false
 	}
+
 	terms := current.GetPreferred()
 	if len(terms) == 0 {
 		terms = current.GetRequisite()
@@ -81,13 +92,15 @@ func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 	return !slices.ContainsFunc(terms, func(t *csi.Topology) bool { return maps.Equal(first, t.GetSegments()) })
 }
 
-// isLocal reports whether the request is for storage on the selected node, which goes with that node.
+// isLocal reports whether the request is for storage that is local to the selected node, and so is
+// lost with that node.
 func (p *Plan) isLocal() bool {
 	return nodelocal.IsSegmentOf(p.FirstTopology(), p.SelectedNode)
 }
 
-// ClassChanged reports whether the class is known to have other content than the plan was made with. A class that is
-// gone, nil, has not changed: tools delete classes and claims together.
+// ClassChanged reports whether the content of the class is known to differ from when the plan was
+// made. A class that is gone (nil) doesn't count as changed, because tools delete classes and
+// claims together.
 func (p *Plan) ClassChanged(class *storagev1.StorageClass) bool {
 	return class != nil && p.ClassDigest != "" && p.ClassDigest != classDigest(class)
 }
@@ -97,7 +110,9 @@ func classOrNodeChanged(recorded, current *Plan) bool {
 }
 
 func classChanged(recorded, current *Plan) bool {
-	if recorded.ClassDigest == "" { // of an earlier release; parameters cannot change without the UID
+	if recorded.ClassDigest == "" {
+		// An earlier release recorded the plan without a digest. The parameters of a class are
+		// immutable, so they can change only if it is recreated with a new UID.
 		return recorded.Class.UID != current.Class.UID
 	}
 	return recorded.ClassDigest != current.ClassDigest
@@ -110,25 +125,33 @@ func attributesChanged(recorded, current *Plan) bool {
 // classDigest returns a hash of the content of a class.
 func classDigest(class *storagev1.StorageClass) string {
 	content := storagev1.StorageClass{
-		Provisioner: class.Provisioner, Parameters: class.Parameters, ReclaimPolicy: class.ReclaimPolicy,
-		MountOptions: class.MountOptions, AllowedTopologies: class.AllowedTopologies,
+		Provisioner:       class.Provisioner,
+		Parameters:        class.Parameters,
+		ReclaimPolicy:     class.ReclaimPolicy,
+		MountOptions:      class.MountOptions,
+		AllowedTopologies: class.AllowedTopologies,
 	}
-	encoded, _ := content.Marshal() // sorts maps, and cannot fail
+	encoded, _ := content.Marshal() // Marshal sorts the keys of maps, and cannot fail.
 	sum := sha256.Sum256(encoded)
 	return hex.EncodeToString(sum[:8])
 }
 
-// requestsDiffer reports whether the driver may take two plans for different volumes.
+// requestsDiffer reports whether the driver may treat the two plans as requests for different
+// volumes.
 func requestsDiffer(recorded, current *Plan) bool {
 	request := current.Request
 	if recorded.TopologyReduced && maps.Equal(recorded.FirstTopology(), current.FirstTopology()) {
+		// The record has only the first term of its topology requirement, so the other terms can't
+		// be compared.
 		request = RequestWith(request, recorded.Request.GetAccessibilityRequirements(), nil)
 	}
-	return !proto.Equal(recorded.Request, request) || !ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
+	return !proto.Equal(recorded.Request, request) ||
+		!ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
 }
 
-// ChosenByClass reports whether allowedTopologies, and no node, have put the volume into one of these topologies. A
-// class may name a zone that gets its first node only when a pod needs one.
+// ChosenByClass reports whether the allowedTopologies of the class, rather than a selected node,
+// placed the volume in one of the accessible topologies. A class may name a zone that gets its
+// first node only when a pod needs one.
 func (p *Plan) ChosenByClass(accessible []*csi.Topology) bool {
 	first := p.FirstTopology()
 	return p.SelectedNode == "" && len(p.Class.AllowedTopologies) > 0 &&

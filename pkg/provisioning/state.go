@@ -6,68 +6,82 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// State is the state of the volume of a claim in this process; nil if there is none. The implementations are the structs of this file. They never
-// change.
+// State is what this process remembers about provisioning the volume of one PersistentVolumeClaim.
+// It is nil if there is nothing to remember. The implementations are the structs below, whose
+// values are treated as immutable.
 //
 //sumtype:decl
 type State interface{ state() }
 
-// Skipped is a claim that this driver cannot provision.
+// Skipped is the state of a claim that this driver cannot provision.
 type Skipped struct {
 	Claim *corev1.PersistentVolumeClaim
-	// Populator reports that a populator creates the volume. Otherwise the StorageClass does not exist.
+	// Populator reports that a volume populator creates the volume. If it is false, the claim is
+	// skipped because its StorageClass does not exist.
 	Populator bool
 }
 
-// Blocked is a claim whose request the driver has refused as infeasible. It is retried when the claim, or an object that the plan depends on,
-// changes, and at the time Until.
+// Blocked is the state of a claim whose request is infeasible, which means that it can't succeed
+// unless something changes. The claim is retried early if it changes, or if an object that the plan
+// depends on does.
 type Blocked struct {
-	Plan  *Plan
+	Plan *Plan
+	// Until is when the claim is retried even if nothing has changed.
 	Until time.Time
-	// SecretVersion is the resource version of the provisioner secret; empty for none.
+	// SecretVersion is the resource version of the provisioner Secret, if there is one.
 	SecretVersion string
 }
 
-// Beginning is an operation that is being recorded in a Lease. The driver was not called yet.
+// Beginning is the state of a new operation (see Operation) while it is being recorded in a Lease.
+// The driver has not been called yet.
 type Beginning struct {
 	Operation
-	// Cause is the error of the last RecordingDelayed; empty for none.
+	// Cause is the error message of the last RecordingDelayed input, if there was one.
 	Cause string
 }
 
-// Creating is an operation whose CreateVolume call is running, or follows as soon as the Lease has its request.
+// Creating is the state of an operation whose CreateVolume call is running, or will be sent as soon
+// as the request is recorded in the Lease.
 type Creating struct{ Operation }
 
-// Uncertain is an open operation between two calls: one has ended without a final answer, so that a volume may exist.
+// Uncertain is the state of an open operation between two calls. An operation is open once a call
+// has ended without a final answer, such as after a timeout, so its volume may exist.
 type Uncertain struct{ Operation }
 
-// Unsaved is an operation whose volume exists, while the API server has not accepted its PersistentVolume yet.
+// Unsaved is the state of an operation whose volume exists, but whose PersistentVolume the API
+// server has not accepted yet.
 type Unsaved struct {
 	Operation
 	PV *corev1.PersistentVolume
-	// Handle is the volume handle of the driver. PV may have the source of the in-tree plugin.
+	// Handle is the volume handle that the driver returned. It can't always be read from PV, which
+	// may have been translated to an in-tree volume source.
 	Handle string
-	// RefusedSince is when the API server first refused PV after the claim was deleted; zero for never.
+	// RefusedSince is when the API server first refused PV after the claim was deleted. It is zero
+	// if that hasn't happened.
 	RefusedSince time.Time
 
 	// failedDeletes counts the failed DeleteVolume calls.
 	failedDeletes int
 }
 
-// Retains reports whether the PersistentVolume is saved with Retain, whatever its class says.
+// Retains reports whether the PersistentVolume is saved with the reclaim policy Retain, regardless
+// of its class. That protects a volume that its claim no longer needs (orphaned), but that another
+// provisioner may have given to the claim in the meantime.
 func (s Unsaved) Retains(orphaned bool) bool { return orphaned && s.Progress.Unattended }
 
-// AwaitingNode is a claim whose selected node has no capacity or does not exist. The node is removed from the claim, so that the scheduler
-// selects another one.
+// AwaitingNode is the state of a claim whose selected node has no capacity or does not exist. The
+// node is removed from the claim, so that the scheduler selects another one.
 type AwaitingNode struct {
 	Claim *corev1.PersistentVolumeClaim
 	Node  string
 }
 
-// Saved is a claim whose PersistentVolume was created. The claim is not known to be bound or deleted yet.
+// Saved is the state of a claim whose PersistentVolume has been created, until the claim is seen to
+// be bound or deleted.
 type Saved struct {
 	Claim *corev1.PersistentVolumeClaim
-	PV    string
+	// PV is the name of the PersistentVolume.
+	PV string
 }
 
 func (Skipped) state()      {}
@@ -79,33 +93,45 @@ func (Unsaved) state()      {}
 func (AwaitingNode) state() {}
 func (Saved) state()        {}
 
-// Operation is a CreateVolume operation: all calls for the volume of a claim.
+// Operation tracks all CreateVolume calls for one claim, until its PersistentVolume exists.
 type Operation struct {
 	Plan  *Plan
 	Calls Calls
-	// Recorded reports that a Lease has the operation, so that a later process can continue it.
+	// Recorded reports that the operation is stored in a Lease, so that a later process can
+	// continue it.
 	Recorded bool
 	// Recovered reports that an earlier process started the operation.
 	Recovered bool
-	// BusySince is when the driver first answered that it is busy; zero if its last answer was another one.
+	// BusySince is when the driver began to answer that it is busy. Any other answer resets it to
+	// zero.
 	BusySince time.Time
-	// ReportedAt is the time of the last event that the operation cannot be continued; zero for never.
+	// ReportedAt is when an event last said that the operation cannot be continued. It is zero if
+	// there was no such event.
 	ReportedAt time.Time
-	// Progress is stored in the Lease.
+	// Progress is the status that is stored in the Lease.
 	Progress Progress
 	// Blocked is set if the driver has refused the last request as infeasible.
 	Blocked Blocked
 
-	// These times are zero for never.
-	cutOffAt        time.Time // the last call was cut off
-	notBefore       time.Time // of the first call after a takeover
-	orphanNotBefore time.Time // the same, but only if the operation is orphaned
-	nodeGoneSince   time.Time
-	repeatUntil     time.Time // the end of the calls with an outdated topology
+	// cutOffAt is when a call was last cut off, which means that it ended before the driver
+	// responded. This time and the following four are zero if they don't apply.
+	cutOffAt time.Time
+	// notBefore is the earliest time for a call after a takeover from another pod.
+	notBefore time.Time
+	// orphanNotBefore is like notBefore, but delays a recovered restore from a snapshot, and only
+	// if the claim no longer needs the volume.
+	orphanNotBefore time.Time
+	// nodeGoneSince is when the selected node was first found missing.
+	nodeGoneSince time.Time
+	// repeatUntil is the time limit for repeating a request whose topology is outdated.
+	repeatUntil time.Time
 
+	// rejected is the PersistentVolume that the API server rejected before the class changed, if
+	// any. The operation may return to it.
 	rejected rejectedPV
 
-	// topologySeen reports that this process has compared the topology of the request with that of the cluster.
+	// topologySeen reports that this process has compared the topology of the request with the
+	// topology of the cluster.
 	topologySeen bool
 }
 
@@ -135,7 +161,7 @@ func Outstanding(s State) bool {
 	return false
 }
 
-// ClaimOf returns the last known version of the claim; nil for the state nil.
+// ClaimOf returns the last known version of the claim, or nil if s is nil.
 func ClaimOf(s State) *corev1.PersistentVolumeClaim {
 	switch s := s.(type) {
 	case Skipped:
@@ -148,6 +174,7 @@ func ClaimOf(s State) *corev1.PersistentVolumeClaim {
 		return s.Claim
 	case nil, Beginning, Creating, Uncertain, Unsaved: // The operation, if there is one, has the claim.
 	}
+
 	if op, ok := OperationOf(s); ok {
 		return op.Plan.Claim
 	}

@@ -7,24 +7,31 @@ import (
 )
 
 const (
-	// reportStuckEvery is the minimum interval of events about an operation that cannot be continued.
+	// reportStuckEvery is the minimum interval between events about an operation that cannot be
+	// continued.
 	reportStuckEvery = 5 * time.Minute
-	// refusedFor is how long the API server must refuse the PersistentVolume of a deleted claim before its volume is deleted. The reason may be
-	// temporary, such as missing permissions. An invalid PersistentVolume is not retried.
+	// refusedFor is how long the API server must keep refusing the PersistentVolume of a deleted
+	// claim before its volume is deleted. The cause may be temporary, such as missing permissions.
+	// This wait doesn't apply to an invalid PersistentVolume.
 	refusedFor = time.Minute
 )
 
-// Machine is the state machine for the volume of a claim. It has configuration only.
+// Machine is the state machine that takes a PersistentVolumeClaim through its operation: all
+// CreateVolume calls for the claim, until its PersistentVolume exists. The operation is recorded in
+// a Lease, so that it survives a crash. A Machine holds only configuration, and the caller keeps
+// the state of each claim.
 type Machine struct {
-	// Driver is the name of the driver for events.
+	// Driver is the name of the driver, for use in events.
 	Driver string
-	// RetryMax is the longest backoff (--retry-interval-max). Up to five minutes, it is also the pause after an infeasible request.
+	// RetryMax is the longest backoff (--retry-interval-max). It is also the pause after an
+	// infeasible request, which is capped at five minutes.
 	RetryMax time.Duration
 	// CreateTimeout returns the timeout of the CreateVolume call with this request.
 	CreateTimeout func(*csi.CreateVolumeRequest) time.Duration
 }
 
-// Step returns the next state, and the actions to carry out in their order. ARCHITECTURE.md has a diagram of the transitions.
+// Step returns the next state, and the actions to carry out in order. ARCHITECTURE.md has a diagram
+// of the transitions.
 func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 	switch s := s.(type) {
 	case Beginning:
@@ -54,16 +61,19 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 	switch in := in.(type) {
 	case Planned:
 		// The claim needs a volume. The record comes before the call, so that a crash loses nothing.
-		return Beginning{Operation: Operation{Plan: in.Plan, Progress: Progress{RequestedAt: now}}}, []Action{RecordOperation{}}
+		return Beginning{
+			Operation: Operation{Plan: in.Plan, Progress: Progress{RequestedAt: now}},
+		}, []Action{RecordOperation{}}
 	case Ignored:
 		// A missing StorageClass is retried. A claim that a populator serves only gets one event.
 		if in.Source == nil {
 			return Skipped{Claim: in.Claim}, []Action{Requeue{}}
 		}
 		if skipped, ok := s.(Skipped); ok && skipped.Populator {
-			return s, nil // the event is recorded already
+			return s, nil // The event has already been recorded.
 		}
-		return Skipped{Claim: in.Claim, Populator: true}, []Action{RecordEvent{eventPopulator(in.Source.Kind, in.Source.Name)}}
+		return Skipped{Claim: in.Claim, Populator: true},
+			[]Action{RecordEvent{eventPopulator(in.Source.Kind, in.Source.Name)}}
 	case Failed:
 		// The attempt has failed before an operation began, so the driver was not called.
 		return m.failed(in, nil, now)
@@ -104,8 +114,9 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 	return s, nil
 }
 
-// holdUntil returns from when on the volume may be deleted. Until then a driver without a lock for each name may finish a
-// call that was cut off, and so create the volume again.
+// holdUntil returns the earliest time at which the volume may be deleted, or zero if there is no
+// need to wait. Until then, a driver that doesn't lock volume names could finish a call that got no
+// response, and so recreate the volume.
 func (m Machine) holdUntil(op Operation) time.Time {
 	if op.cutOffAt.IsZero() {
 		return time.Time{}
@@ -113,29 +124,32 @@ func (m Machine) holdUntil(op Operation) time.Time {
 	return op.cutOffAt.Add(spacingsToSettle * m.Spacing(op.Plan))
 }
 
-// abandon ends an operation whose volume may exist. The report comes first, so that a crash cannot lose both.
+// abandon ends an operation whose volume may exist, and asks the administrator to look for that
+// volume. The report comes before the record is removed, so that a crash cannot lose both.
 func (m Machine) abandon(op Operation, reason ReportReason, cause string) (State, []Action) {
 	return nil, []Action{m.LookFor(op.Plan, reason, cause), EndOperation{}, ReleaseSource{op.Plan}}
 }
 
 func afterNodeUnset(in NodeUnset) []Action {
 	if in.Removed {
-		return nil // the update queues the claim
+		return nil // The informer queues the claim when it sees the update.
 	}
 	return []Action{Requeue{}}
 }
 
-// operationEnded returns the actions for an operation that an administrator has ended, or that another process continues. handle is the volume
-// handle, empty if it is unknown.
+// operationEnded returns the actions for an operation that an administrator has ended, or that
+// another process has taken over. handle is the volume handle, if it is known.
 func (m Machine) operationEnded(in OperationEnded, op Operation, handle string) []Action {
 	actions := []Action{EndOperation{}}
 	if in.ByAdministrator {
-		actions = append(actions, RecordEvent{eventForgotten(m.Driver, op.Plan.VolumeName(), handle)}, ReleaseSource{op.Plan})
+		actions = append(actions,
+			RecordEvent{eventForgotten(m.Driver, op.Plan.VolumeName(), handle)}, ReleaseSource{op.Plan})
 	}
 	return append(actions, Requeue{})
 }
 
-// Spacing returns the unit of the waits for a call that may still be running: its deadline, at most a minute.
+// Spacing returns the timeout of the plan's CreateVolume call, capped at one minute. The waits for
+// a call that may still be running in the driver are multiples of this period.
 func (m Machine) Spacing(plan *Plan) time.Duration {
 	return min(m.CreateTimeout(plan.Request), maxSpacing)
 }

@@ -12,6 +12,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
+// stepCreating handles an input while a CreateVolume call is running or about to be sent.
+//
+// All calls for one claim form an operation, which is recorded in a Lease. The operation is "open"
+// once a call has ended without a final answer, so that a volume may exist. It is "orphaned" if the
+// claim no longer needs that volume.
 func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Action) {
 	op := s.Operation
 	switch in := in.(type) {
@@ -40,7 +45,8 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 		// As with VolumeInUse, but no claim is left to get a Warning, so the volume is reported.
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
-		// After a panic, it is unknown whether the call was sent, so it counts as cut off.
+		// After a panic, it is unknown whether the call was sent, so it is treated like a call that
+		// got no response.
 		op.Calls = unknownCalls(now)
 		op.Progress.Open = true
 		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
@@ -58,7 +64,9 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 			op = op.cutOff(now)
 		}
 	}
-	if !op.Calls.Unanswered { // The first call was not sent or got a final error, so no volume exists.
+
+	// If the first call was not sent or got a final error, no volume exists.
+	if !op.Calls.Unanswered {
 		return m.failed(in, op.Plan, now)
 	}
 
@@ -110,7 +118,7 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	return Uncertain{op}, []Action{RecordEvent{event}, next}
 }
 
-// endOrphan ends an orphaned operation whose last call has failed for good.
+// endOrphan ends an orphaned operation whose last call has failed with a final error.
 func (m Machine) endOrphan(op Operation, err error) (State, []Action) {
 	// The driver has only one volume for a request, so nothing is left once that has been deleted.
 	if _, isErased := errors.AsType[erasedError](err); isErased && !op.Progress.Replaced {
@@ -119,8 +127,8 @@ func (m Machine) endOrphan(op Operation, err error) (State, []Action) {
 	return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", err))
 }
 
-// failed handles a failure after which no call is running and no volume needs tracking.
-// plan is that of the operation; nil for none.
+// failed handles a failure after which no call is running and no volume needs tracking. plan is nil
+// if no operation has begun.
 func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) {
 	var actions []Action
 	node := volume.SelectedNode(in.Claim)
@@ -128,16 +136,19 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 		actions = append(actions, EndOperation{})
 		node = plan.SelectedNode
 	}
+
 	switch {
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
 		// The selected node cannot get the volume, so the scheduler must choose another one. This
 		// comes first, because a request that is invalid on one node may be valid on the node of its
 		// source.
-		return AwaitingNode{Claim: in.Claim, Node: node}, append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
+		return AwaitingNode{Claim: in.Claim, Node: node},
+			append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
 	case outcome.Slow(in.Err) && plan != nil:
 		// Only a changed request can succeed, as after InvalidArgument, so the retries pause.
 		return m.blocked(plan, in, now), append(actions, RecordEvent{eventInfeasible(in.Err)}, Requeue{})
 	}
+
 	// Any other failure leaves no state, and the next attempt makes a new plan.
 	return nil, append(actions, RecordEvent{EventFailed(in.Err)}, Requeue{Delay: delayAfter(in.Err)})
 }
@@ -146,12 +157,14 @@ func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
 	return Blocked{Plan: plan, Until: now.Add(backoff.Pause(m.RetryMax)), SecretVersion: in.SecretVersion}
 }
 
-// withheld ends an operation for which the driver has returned another claim's volume, or one that may hold older data.
-// The driver has just one volume under that name, so an earlier call that got no answer cannot have made a second.
+// withheld ends an operation without saving or deleting its volume, which belongs to another claim
+// or may hold older data. The driver has just one volume under that name, so an earlier call that
+// got no answer cannot have created a second one.
 func (m Machine) withheld(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
 	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
-	if plan.MayBeImported(in.Err) { // The report comes first, so that a crash cannot lose both it and the record.
+	if plan.MayBeImported(in.Err) {
+		// The report comes before the record is removed, so that a crash cannot lose both.
 		actions = append([]Action{m.reportTooSmall(plan, in.Err)}, actions...)
 	}
 	return next, append(actions, ReleaseSource{plan})
@@ -164,7 +177,8 @@ func delayAfter(err error) Delay {
 	return DelayBackoff
 }
 
-// cutOff returns the operation after a call that was cut off at that time; zero for none.
+// cutOff returns the operation after a call that ended at the given time without a response from
+// the driver. A zero time leaves the operation unchanged.
 func (op Operation) cutOff(at time.Time) Operation {
 	if !at.IsZero() {
 		op.cutOffAt = at

@@ -12,38 +12,50 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
+// An operation consists of all CreateVolume calls for one claim, and is recorded in a Lease. It is
+// "open" once a call has ended without a final answer, such as after a timeout. Its volume may then
+// exist, and only a response reveals the handle, so the request is repeated within these limits.
 const (
-	// maxIdle is how long an operation may be orphaned, or wait for a node.
+	// maxIdle is how long an operation continues while its claim no longer needs the volume, or is
+	// waiting for a node.
 	maxIdle = 24 * time.Hour
-	// maxRequestAge is how long a request is repeated although a new one would differ.
+	// maxRequestAge is how long a request is repeated even if a new one would differ.
 	maxRequestAge = time.Hour
-	// maxTakeoverDelay bounds the wait before the operation of another pod is repeated. A driver that looks a name up and
-	// then creates it needs the time to see the volume of that pod's last call.
+	// maxTakeoverDelay caps the wait before the request of another pod is repeated. A driver that
+	// looks up a name before it creates a volume needs that time to see the volume from that pod's
+	// last call.
 	maxTakeoverDelay = 15 * time.Second
 )
 
-// Progress is what a later process must know about the course of an operation. It changes a few times, and not with
-// each call. Its JSON is stored in Leases.
+// Progress is what a later process must know about the history of an operation. It is stored as
+// JSON in the operation's Lease, and changes only a few times, rather than with each call.
 type Progress struct {
 	// RequestedAt is when the current request was first sent.
 	RequestedAt time.Time `json:"requestedAt,omitzero"`
-	// Open reports that a call has ended without a final answer, CutOff that one was cut off
-	// or that its PersistentVolume could not be saved.
-	Open   bool `json:"open,omitempty"`
+	// Open reports that a call has ended without a final answer.
+	Open bool `json:"open,omitempty"`
+	// CutOff reports that a call ended before the driver responded, or that the PersistentVolume
+	// for a response could not be saved.
 	CutOff bool `json:"cutOff,omitempty"`
-	// Replaced reports that an earlier request was a different one.
+	// Replaced reports that the current request differs from an earlier one.
 	Replaced bool `json:"replaced,omitempty"`
-	// ClassReplaced and TopologyReplaced say in what it differed, and ReplacementReported that there was a report.
-	ClassReplaced       bool `json:"classReplaced,omitempty"`
-	TopologyReplaced    bool `json:"topologyReplaced,omitempty"`
+	// ClassReplaced reports that an earlier request was for a different version of the StorageClass
+	// or the VolumeAttributesClass.
+	ClassReplaced bool `json:"classReplaced,omitempty"`
+	// TopologyReplaced reports that an earlier request preferred a different topology.
+	TopologyReplaced bool `json:"topologyReplaced,omitempty"`
+	// ReplacementReported reports that the administrator has been told that a replaced request may
+	// have left a volume behind.
 	ReplacementReported bool `json:"replacementReported,omitempty"`
-	// WaitingSince and OrphanedSince are when the claim got that Standing; zero if it has another one.
-	WaitingSince  time.Time `json:"waitingSince,omitzero"`
+	// WaitingSince is when the Standing became WaitingForNode. It is zero for any other Standing.
+	WaitingSince time.Time `json:"waitingSince,omitzero"`
+	// OrphanedSince is when the Standing became Orphaned. It is zero for any other Standing.
 	OrphanedSince time.Time `json:"orphanedSince,omitzero"`
-	// Unattended reports that another provisioner may have served the claim, so that the volume may hold data that its
-	// user has retained. Such an operation never deletes a volume.
+	// Unattended reports that another provisioner may have served the claim, so the volume may hold
+	// data that its user has retained. Such an operation never deletes a volume.
 	Unattended bool `json:"unattended,omitempty"`
-	// EndsAt is set once the operation has finished and its record only delays the deletion of the volume: until then.
+	// EndsAt is set once the operation has finished. Its record stays until that time, only to
+	// delay the deletion of the volume.
 	EndsAt time.Time `json:"endsAt,omitzero"`
 }
 
@@ -56,41 +68,46 @@ func (p Progress) withUnsavedVolume() Progress {
 	return p
 }
 
-// Takeover describes how an operation came to this process.
+// Takeover describes how this process took over an operation from an earlier process.
 type Takeover struct {
 	At time.Time
-	// OtherPod reports that the last process ran beside another instance of the driver.
+	// OtherPod reports that the earlier process ran in another pod, and so called another instance
+	// of the driver.
 	OtherPod bool
-	// CutOffAt is when a call of that process is taken to have been cut off; zero if none was.
+	// CutOffAt is when a call of that process is assumed to have ended without a response. It is
+	// zero if there was no such call.
 	CutOffAt time.Time
 }
 
-// Standing is what a claim wants of its open operation.
+// Standing says whether a claim still needs the volume of its open operation.
 type Standing int
 
 const (
-	// Living: the claim needs the volume.
+	// Living means that the claim needs the volume.
 	Living Standing = iota
-	// WaitingForNode: the claim has no selected node or, in node deployment, another one.
+	// WaitingForNode means that the claim needs a selected node and has none. With
+	// --node-deployment, it also means that the claim is not assigned to this node.
 	WaitingForNode
-	// Orphaned: the claim is gone, is being deleted, or is bound.
+	// Orphaned means that the claim is gone, is being deleted, or is already bound.
 	Orphaned
 )
 
-// IsOrphaned reports whether the claim, which is nil if it is gone, is bound or deleted. That is true for
-// every healthy, bound claim. What is orphaned is not the claim, but any operation that it still has.
+// IsOrphaned reports whether the claim is gone (nil), is being deleted, or is bound. That is true
+// for every healthy, bound claim: what is orphaned is not the claim, but any operation that it
+// still has.
 func IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != ""
 }
 
-// StandingOf returns the standing of the claim of an open operation. claim and class are nil if they are gone. node is
-// that of this process in node deployment.
+// StandingOf returns the standing of the claim of an open operation. claim and class are nil if
+// they are gone. node is the node of this process with --node-deployment, and is otherwise empty.
 func StandingOf(
 	recorded *Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string,
 ) Standing {
 	if IsOrphaned(claim) {
 		return Orphaned
 	}
+
 	needsNode := recorded.SelectedNode != ""
 	if class != nil {
 		needsNode = WaitsForConsumer(class)
@@ -101,6 +118,7 @@ func StandingOf(
 	return Living
 }
 
+// stepUncertain handles an input between two calls of an open operation.
 func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Observed:
@@ -120,11 +138,15 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 		return s, []Action{RecordEvent{EventFailed(in.Err)}, Requeue{}}
 	case PVExists:
 		// The PersistentVolume turns out to be saved already, so the volume is no longer at risk.
-		actions := []Action{EndOperation{m.holdUntil(s.Operation)}, ReleaseSource{s.Plan}, Requeue{Delay: DelayExactly}}
+		actions := []Action{
+			EndOperation{m.holdUntil(s.Operation)},
+			ReleaseSource{s.Plan},
+			Requeue{Delay: DelayExactly},
+		}
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
 	case VolumeInUse:
-		// A PersistentVolume has the orphan's directory or handle, and looks after it, so nothing
-		// leaks.
+		// Another PersistentVolume has the directory or the handle of this orphaned operation, and
+		// is responsible for it, so nothing leaks.
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case OperationEnded:
 		// An administrator or another process has taken the record, so no further call may be sent.
@@ -145,14 +167,19 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 // recovered continues the operation of an earlier process.
 func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	op := Operation{Plan: in.Plan, Recorded: !in.Unprotected, Recovered: true, Progress: in.Progress}
-	if in.PV == "" || in.Progress.CutOff { // a process that has saved the PersistentVolume had no call running
+	// A process that got as far as saving the PersistentVolume had no call running, unless its
+	// record says that one was cut off.
+	if in.PV == "" || in.Progress.CutOff {
 		op = op.cutOff(in.Takeover.CutOffAt)
 	}
+
 	hold := m.holdUntil(op)
 	finished := !in.Progress.EndsAt.IsZero()
-	if finished && in.Progress.EndsAt.Before(hold) { // a restart does not prolong the wait
+	if finished && in.Progress.EndsAt.Before(hold) {
+		// A restart must not extend the wait before the volume may be deleted.
 		hold = in.Progress.EndsAt
 	}
+
 	switch {
 	case in.PV != "":
 		// The earlier process has saved the PersistentVolume, so only the record remains to be ended.
@@ -162,21 +189,26 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 		// request could get that volume deleted.
 		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
 	}
+
 	// Until the driver answers, it is assumed to be busy with an earlier call.
 	op.Calls = unknownCalls(now)
 	op.BusySince = now
 	op.Progress.Open = true
+
 	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
 	if in.Takeover.OtherPod {
 		op.notBefore = delayEnds
 	}
-	// If the driver has responded to every call, as it does during an outage of its backend, the next call probably starts
-	// the restore. A snapshotter that has restarted with us may be about to delete the snapshot, and some drivers no longer
-	// find a volume once its source is gone. Nobody is waiting for an orphan, so it lets the snapshotter go first.
+	// If the driver has responded to every call, as it does during an outage of its backend, the
+	// next call probably starts the restore. A snapshotter that has restarted along with this
+	// process may be about to delete the snapshot, and some drivers no longer find a volume once
+	// its source is gone. Nobody is waiting for an orphaned operation, so it lets the snapshotter
+	// go first.
 	respondedToAll := in.Progress.Open && !in.Progress.CutOff
 	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
 		op.orphanNotBefore = delayEnds
 	}
+
 	// The source keeps its finalizer for now, but is watched from here on.
 	return Uncertain{op}, []Action{ReleaseSource{in.Plan}}
 }
@@ -246,7 +278,8 @@ func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.T
 	return []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
 }
 
-// takeoverDelay returns how long the first call after a takeover still has to wait; see Machine.recovered.
+// takeoverDelay returns how much longer the first call after a takeover has to wait.
+// Machine.recovered sets the times.
 func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duration {
 	switch {
 	case now.Before(op.notBefore):
@@ -261,7 +294,8 @@ func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duratio
 	return 0
 }
 
-// withTopology returns the operation after a look at the topology of the cluster.
+// withTopology returns the operation with an updated time limit for repeating its request,
+// depending on whether the request's topology still applies.
 func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Time) Operation {
 	outdated := in.NodeGone || in.topology == topologyOutdated
 	switch {
@@ -274,30 +308,35 @@ func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Ti
 	case !op.repeatUntil.IsZero():
 		// The topology was outdated before, and the time limit is not prolonged.
 	case op.Recovered && !op.topologySeen:
-		// It was already outdated at the takeover, so the limit is short. A restart makes external-
-		// provisioner forget the topology, so operators use one to free such a claim.
+		// The topology was already outdated at the takeover, so the limit is short. Operators
+		// restart external-provisioner to free such a claim, because that makes it forget the
+		// topology.
 		op.repeatUntil = now.Add(spacingsToSettle * spacing)
 	default:
-		// It has just become outdated. The driver gets time to finish the volume there.
+		// The topology has just become outdated. The driver gets time to finish the volume there.
 		op.repeatUntil = now.Add(maxRequestAge)
 	}
+
 	op.topologySeen = true
 	return op
 }
 
-// mustRepeatRecordedRequest reports whether the request is repeated even if its topology is outdated. The driver may be
-// creating the volume there: a request for another topology would get AlreadyExists for ever, or a second volume.
+// mustRepeatRecordedRequest reports whether the request must be repeated even if its topology is
+// outdated. The driver may still be creating the volume there, so a request for another topology
+// would get AlreadyExists forever, or create a second volume.
 func (op Operation) mustRepeatRecordedRequest(now time.Time) bool {
 	inTime := op.repeatUntil.IsZero() || now.Before(op.repeatUntil)
 	return !op.Calls.idle && !op.Plan.isLocal() && inTime
 }
 
-// NextRequest chooses between the recorded request and that of the current plan, which is nil if none can be made.
+// NextRequest chooses between the recorded request and the request of the current plan. current is
+// nil if no plan can be made now.
 func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	recorded := op.Plan
 	if current == nil {
 		return PrepareCall{Plan: recorded}
 	}
+
 	changed := classOrNodeChanged(recorded, current) || attributesChanged(recorded, current)
 	renew := op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now)
 	if isOutdated(recorded, current.Request.GetAccessibilityRequirements()) {
@@ -306,8 +345,10 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	if changed || renew {
 		return PrepareCall{Plan: current, Replaces: requestsDiffer(recorded, current), Changed: changed}
 	}
+
+	// The recorded request is repeated, but with the current objects. A Lease stores only some of
+	// their fields, and only the StorageClass may choose the Secrets.
 	kept := *recorded
-	// A Lease has only some fields of these, and only the class may choose Secrets.
 	kept.Claim = current.Claim
 	kept.Class = current.Class
 	kept.VAC = current.VAC
@@ -317,29 +358,33 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	return PrepareCall{Plan: &kept}
 }
 
-// retried begins a further call of an open operation. The Lease gets the request first.
+// retried begins another call of an open operation. The request is written to the Lease first.
 func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Action) {
 	var actions []Action
-	if p := &op.Progress; in.Replaces {
-		// Only a call that was cut off is likely to have made a volume that nobody has heard of.
-		if p.CutOff && !p.ReplacementReported {
-			p.ReplacementReported = true
+	if progress := &op.Progress; in.Replaces {
+		// Only a call that was cut off is likely to have created a volume that nobody knows about.
+		if progress.CutOff && !progress.ReplacementReported {
+			progress.ReplacementReported = true
 			actions = append(actions, m.reportReplaced(op.Plan))
 		}
-		p.Replaced = true
-		p.RequestedAt = now
-		p.ClassReplaced = p.ClassReplaced || classChanged(op.Plan, in.Plan) || attributesChanged(op.Plan, in.Plan)
-		p.TopologyReplaced = p.TopologyReplaced || !maps.Equal(op.Plan.FirstTopology(), in.Plan.FirstTopology())
+		progress.Replaced = true
+		progress.RequestedAt = now
+		progress.ClassReplaced = progress.ClassReplaced ||
+			classChanged(op.Plan, in.Plan) || attributesChanged(op.Plan, in.Plan)
+		progress.TopologyReplaced = progress.TopologyReplaced ||
+			!maps.Equal(op.Plan.FirstTopology(), in.Plan.FirstTopology())
 	}
 	if in.Replaces || in.Changed {
 		op.repeatUntil = time.Time{}
 	}
+
 	op.Plan = in.Plan
 	op.Blocked = Blocked{}
 	return Creating{op}, append(actions, RecordOperation{})
 }
 
-// since returns from when on a condition has held, zero if it does not hold now.
+// since returns when a condition began to hold, given the previous result as start. It returns zero
+// if the condition does not hold now.
 func since(start time.Time, holds bool, now time.Time) time.Time {
 	switch {
 	case !holds:
@@ -354,10 +399,11 @@ func hasLasted(start time.Time, d time.Duration, now time.Time) bool {
 	return !start.IsZero() && now.Sub(start) >= d
 }
 
-// SecretsChanged returns why the provisioner secret of a recovered plan must not be used, empty if it may. The
-// StorageClass of that name must still name it. Otherwise a user with permission to write Leases could select the
-// secret that the driver gets. class and claim are the current versions of the objects in the plan; nil if they do not
-// exist.
+// SecretsChanged returns why the provisioner Secret of a recovered plan must not be used, or "" if
+// it may be used. The plan's StorageClass must still name that Secret. Otherwise, a user with
+// permission to write Leases could choose the Secret that the driver gets.
+//
+// class and claim are the current versions of the plan's objects, or nil if they do not exist.
 func (s Settings) SecretsChanged(
 	plan *Plan, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim, translator Translator,
 ) string {
@@ -367,14 +413,17 @@ func (s Settings) SecretsChanged(
 	case class == nil:
 		return fmt.Sprintf("StorageClass %q, which names its secrets, does not exist", plan.Class.Name)
 	}
+
 	translated, err := s.TranslateClass(class, translator)
 	if err != nil {
 		return fmt.Sprintf("StorageClass %q cannot be translated: %v", plan.Class.Name, err)
 	}
+
 	names := secret.Names{PVName: plan.VolumeName(), ClaimName: plan.Claim.Name, ClaimNamespace: plan.Claim.Namespace}
 	if claim != nil {
 		names.ClaimAnnotations = claim.Annotations
 	}
+
 	ref, err := secret.Resolve(secret.Provisioner, translated.Parameters, names)
 	switch {
 	case err != nil:

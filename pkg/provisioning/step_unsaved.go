@@ -9,6 +9,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
+// stepUnsaved handles an input after the driver has created a volume, while its PersistentVolume is
+// not saved in the API server yet.
+//
+// The work for one claim is called an operation, and is recorded in a Lease. It is "orphaned" if
+// the claim no longer needs the volume. To report a volume is to ask the administrator to look at
+// it.
 func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case PVExists:
@@ -28,8 +34,8 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		// The volume may have somebody else's data, so it is neither saved nor deleted.
 		return m.withheld(s.Plan, in, now)
 	case VolumeExtra:
-		// The claim has got another volume, so this one is deleted, within the time limit of an
-		// orphan.
+		// The claim has another volume, so this one is deleted. The time limit for orphaned
+		// operations applies to the deletion.
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
@@ -53,31 +59,37 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	return s, nil
 }
 
+// saved returns the actions that end an operation whose PersistentVolume has been saved.
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	switch {
 	case in.Retained:
-		// The unattended orphan was saved with Retain, so an administrator must decide about its data.
+		// Another provisioner may have served the claim, so the volume was saved with Retain, and
+		// an administrator must decide about its data.
 		actions = append(actions, m.reportUnattended(s.Plan, s.Handle))
 	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
-		// The class retains a volume that its claim never got, and of which the user doesn't know.
+		// The class retains a volume that the claim never got, so the user doesn't know about it.
 		actions = append(actions, m.reportRetained(s.Plan, s.Handle))
 	}
+
 	actions = append(actions, EndOperation{m.holdUntil(s.Operation)})
 	if in.Claim != nil {
 		actions = append(actions, RecordEvent{eventSucceeded(in.Name)})
 	}
-	if in.Claim == nil || in.Claim.Spec.VolumeName != "" { // this may have been the last update of the claim
+	if in.Claim == nil || in.Claim.Spec.VolumeName != "" {
+		// The claim may get no further update that would queue it.
 		actions = append(actions, Requeue{Delay: DelayExactly})
 	}
 	return append(actions, ReleaseSource{s.Plan})
 }
 
-// refused handles a PersistentVolume that the API server does not accept. It is retried while the claim lives. If the claim
-// is deleted and the reclaim policy is Delete, the volume is deleted.
+// refused handles a PersistentVolume that the API server does not accept. Saving is retried while
+// the claim needs the volume. If the claim is deleted and the reclaim policy is Delete, the volume
+// is eventually deleted instead.
 func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
 	s.Progress = s.Progress.withUnsavedVolume()
 	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
 	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
+
 	switch {
 	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, refusedFor, now):
 		// The PersistentVolume would only serve to delete the volume, and is invalid or keeps being
@@ -85,12 +97,14 @@ func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Actio
 		return m.discard(s, DeleteVolume{}, in.Err, now)
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
 		// The orphan can be neither saved nor deleted, and has reached its time limit.
-		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
+		return m.abandon(s.Operation, ReportExpired,
+			fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
 	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
 }
 
-// discard deletes a volume that gets no PersistentVolume because of cause.
+// discard deletes a volume that won't get a PersistentVolume, as soon as that is safe. cause is why
+// it won't get one.
 func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time.Time) (State, []Action) {
 	next := Action(deletion)
 	switch until := m.holdUntil(s.Operation); {
@@ -99,9 +113,10 @@ func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time
 		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
 		// The deletion has not succeeded within the time limit of an orphan.
-		return m.abandon(s.Operation, ReportExpired, fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
+		return m.abandon(s.Operation, ReportExpired,
+			fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
 	case now.Before(until):
-		// A call that was cut off may still be running, and would create the volume again.
+		// A call that got no response may still be running, and would recreate the volume.
 		next = Requeue{Delay: DelayExactly, After: until.Sub(now)}
 	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, next}
