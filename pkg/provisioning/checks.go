@@ -17,200 +17,256 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
+// The check and set functions below are the steps that build the CreateVolume request for a claim.
+// MakePlan runs them in the order of planChecks, so each can rely on what earlier steps have set.
+
+// failed returns an error with the outcome Failed, which means that the driver is not creating the
+// volume.
 func failed(format string, args ...any) error {
 	return outcome.With(outcome.Failed, fmt.Errorf(format, args...))
 }
 
-func checkSourceAllowed(f Facts, _ Settings, _ *Plan) error {
-	if f.SourceErr != nil {
-		return outcome.With(outcome.Failed, f.SourceErr)
+// checkSourceAllowed rejects a data source that is invalid, that lacks a required ReferenceGrant,
+// or that a volume populator handles.
+func checkSourceAllowed(facts Facts, _ Settings, _ *Plan) error {
+	if facts.SourceErr != nil {
+		return outcome.With(outcome.Failed, facts.SourceErr)
 	}
-	if f.Source.NeedsGrant(f.Claim.Namespace) {
-		if f.GrantErr != nil {
-			return failed("read ReferenceGrants in namespace %q: %w", f.Source.Namespace, f.GrantErr)
+
+	if facts.Source.NeedsGrant(facts.Claim.Namespace) {
+		if facts.GrantErr != nil {
+			return failed("read ReferenceGrants in namespace %q: %w", facts.Source.Namespace, facts.GrantErr)
 		}
-		if !f.Granted {
+		if !facts.Granted {
 			return failed("%s %s/%s is not granted to PVC %s/%s by any ReferenceGrant in namespace %q",
-				f.Source.KindName, f.Source.Namespace, f.Source.Name, f.Claim.Namespace, f.Claim.Name, f.Source.Namespace)
+				facts.Source.KindName, facts.Source.Namespace, facts.Source.Name,
+				facts.Claim.Namespace, facts.Claim.Name, facts.Source.Namespace)
 		}
 	}
-	if f.Source.Kind == source.Populator {
-		return outcome.With(outcome.NotOurs, fmt.Errorf("data source of kind %q is served by a populator", f.Source.KindName))
+
+	if facts.Source.Kind == source.Populator {
+		return outcome.With(outcome.NotOurs,
+			fmt.Errorf("data source of kind %q is served by a populator", facts.Source.KindName))
 	}
 	return nil
 }
 
-func checkTranslation(f Facts, s Settings, p *Plan) error {
-	if f.TranslateErr != nil {
-		return failed("storage class translation of %q from %s: %w", f.Class.Name, s.InTree, f.TranslateErr)
+// checkTranslation fails if a StorageClass of the in-tree plugin could not be translated to CSI,
+// and otherwise notes whether the class was translated.
+func checkTranslation(facts Facts, settings Settings, plan *Plan) error {
+	if facts.TranslateErr != nil {
+		return failed("storage class translation of %q from %s: %w", facts.Class.Name, settings.InTree, facts.TranslateErr)
 	}
-	p.Translated = f.Translated != f.Class
+	plan.Translated = facts.Translated != facts.Class
 	return nil
 }
 
-func setAttributesClassName(f Facts, _ Settings, p *Plan) error {
-	if f.VACEnabled && f.Claim.Spec.VolumeAttributesClassName != nil {
-		p.VACName = *f.Claim.Spec.VolumeAttributesClassName
+func setAttributesClassName(facts Facts, _ Settings, plan *Plan) error {
+	if facts.VACEnabled && facts.Claim.Spec.VolumeAttributesClassName != nil {
+		plan.VACName = *facts.Claim.Spec.VolumeAttributesClassName
 	}
 	return nil
 }
 
-func checkCapabilities(f Facts, s Settings, p *Plan) error {
+func checkCapabilities(facts Facts, settings Settings, plan *Plan) error {
 	for _, capability := range []struct {
-		name           string
-		needed, exists bool
+		name   string
+		needed bool
+		exists bool
 	}{
-		{"CONTROLLER_SERVICE", true, s.Capabilities.ControllerService},
-		{"CREATE_DELETE_VOLUME", true, s.Capabilities.CreateDeleteVolume},
-		{"CREATE_DELETE_SNAPSHOT", f.Source.Kind == source.Snapshot, s.Capabilities.Snapshot},
-		{"CLONE_VOLUME", f.Source.Kind == source.Claim, s.Capabilities.Clone},
-		{"MODIFY_VOLUME", p.VACName != "", s.Capabilities.Modify},
+		{"CONTROLLER_SERVICE", true, settings.Capabilities.ControllerService},
+		{"CREATE_DELETE_VOLUME", true, settings.Capabilities.CreateDeleteVolume},
+		{"CREATE_DELETE_SNAPSHOT", facts.Source.Kind == source.Snapshot, settings.Capabilities.Snapshot},
+		{"CLONE_VOLUME", facts.Source.Kind == source.Claim, settings.Capabilities.Clone},
+		{"MODIFY_VOLUME", plan.VACName != "", settings.Capabilities.Modify},
 	} {
 		if capability.needed && !capability.exists {
-			return failed("driver %s lacks the capability %s", s.Driver, capability.name)
+			return failed("driver %s lacks the capability %s", settings.Driver, capability.name)
 		}
 	}
 	return nil
 }
 
-func checkSelector(f Facts, _ Settings, _ *Plan) error {
-	if f.Claim.Spec.Selector != nil {
-		return failed("claim selector is not supported by dynamic provisioning: unless a restore tool has set spec.selector, " +
-			"remove it or bind to an existing PersistentVolume")
+func checkSelector(facts Facts, _ Settings, _ *Plan) error {
+	if facts.Claim.Spec.Selector != nil {
+		return failed(
+			"claim selector is not supported by dynamic provisioning: unless a restore tool has set spec.selector, " +
+				"remove it or bind to an existing PersistentVolume")
 	}
 	return nil
 }
 
-func setName(f Facts, s Settings, p *Plan) error {
-	name, err := s.ClaimVolumeName(f.Claim)
+// setName names the volume, unless the plan already has a name from an earlier request. It fails if
+// the PersistentVolume of another claim has the name, unless a call for this claim may still be
+// running.
+func setName(facts Facts, settings Settings, plan *Plan) error {
+	name, err := settings.ClaimVolumeName(facts.Claim)
 	if err != nil {
 		return err
 	}
-	if pv := f.ExistingPV; pv != nil && !f.Outstanding && (pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != f.Claim.UID) {
-		return failed("the volume name %q is taken by a PersistentVolume of another PVC: raise --volume-name-uuid-length", name)
+
+	if pv := facts.ExistingPV; pv != nil && !facts.Outstanding &&
+		(pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != facts.Claim.UID) {
+		return failed(
+			"the volume name %q is taken by a PersistentVolume of another PVC: raise --volume-name-uuid-length",
+			name)
 	}
-	p.Request.Name = cmp.Or(p.VolumeName(), name)
+
+	plan.Request.Name = cmp.Or(plan.VolumeName(), name)
 	return nil
 }
 
-func setVolumeCapabilities(f Facts, s Settings, p *Plan) (err error) {
-	if p.FSType, err = volume.FSType(f.Translated.Parameters, s.DefaultFSType); err != nil {
+func setVolumeCapabilities(facts Facts, settings Settings, plan *Plan) (err error) {
+	if plan.FSType, err = volume.FSType(facts.Translated.Parameters, settings.DefaultFSType); err != nil {
 		return err
 	}
-	p.Request.VolumeCapabilities, err = volume.Capabilities(f.Claim, p.FSType, f.Translated.MountOptions, s.Capabilities.SingleNodeMultiWriter)
+	plan.Request.VolumeCapabilities, err = volume.Capabilities(
+		facts.Claim, plan.FSType, facts.Translated.MountOptions, settings.Capabilities.SingleNodeMultiWriter)
 	return err
 }
 
-func setSize(f Facts, _ Settings, p *Plan) error {
-	size, _ := source.RequestBytes(f.Claim)
-	p.Request.CapacityRange = &csi.CapacityRange{RequiredBytes: size}
+func setSize(facts Facts, _ Settings, plan *Plan) error {
+	size, _ := source.RequestBytes(facts.Claim)
+	plan.Request.CapacityRange = &csi.CapacityRange{RequiredBytes: size}
 	return nil
 }
 
-func setContentSource(f Facts, s Settings, p *Plan) error {
-	driver := f.Class.Provisioner
-	if p.Translated { // the provisioner is the in-tree plugin
-		driver = s.Driver
+// setContentSource checks that the snapshot or claim to copy is usable, and adds it to the request.
+// It raises the requested size if the source needs more.
+func setContentSource(facts Facts, settings Settings, plan *Plan) error {
+	driver := facts.Class.Provisioner
+	if plan.Translated {
+		// The class names the in-tree plugin, but the source is compared with the CSI driver.
+		driver = settings.Driver
 	}
+
 	var content source.Content
 	var err error
-	switch f.Source.Kind {
+	switch facts.Source.Kind {
 	case source.None, source.Populator:
+		// The driver has nothing to copy.
 		return nil
 	case source.Snapshot:
-		if f.Snapshot != nil {
-			p.SourceUID = f.Snapshot.UID
+		if facts.Snapshot != nil {
+			plan.SourceUID = facts.Snapshot.UID
 		}
 		content, err = source.CheckSnapshot(source.SnapshotFacts{
-			Claim: f.Claim, ClassName: f.Class.Name, DriverName: driver, Source: f.Source, Snapshot: f.Snapshot, Content: f.Content,
-			ReadErr: f.ContentErr, PreventModeConversion: s.PreventModeConversion, GrowToSourceSize: s.GrowToSourceSize,
+			Claim:                 facts.Claim,
+			ClassName:             facts.Class.Name,
+			DriverName:            driver,
+			Source:                facts.Source,
+			Snapshot:              facts.Snapshot,
+			Content:               facts.Content,
+			ReadErr:               facts.ContentErr,
+			PreventModeConversion: settings.PreventModeConversion,
+			GrowToSourceSize:      settings.GrowToSourceSize,
 		})
 	case source.Claim:
-		if f.SourceClaim != nil {
-			p.SourceUID = f.SourceClaim.UID
+		if facts.SourceClaim != nil {
+			plan.SourceUID = facts.SourceClaim.UID
 		}
-		if f.SourcePV != nil {
-			p.SourceBytes = f.SourcePV.Spec.Capacity.Storage().Value()
+		if facts.SourcePV != nil {
+			plan.SourceBytes = facts.SourcePV.Spec.Capacity.Storage().Value()
 		}
 		content, err = source.CheckClone(source.CloneFacts{
-			Claim: f.Claim, DriverName: driver, Reference: f.Source, Source: f.SourceClaim, SourcePV: f.SourcePV,
-			ReadErr: f.ContentErr, GrowToSourceSize: s.GrowToSourceSize,
+			Claim:            facts.Claim,
+			DriverName:       driver,
+			Reference:        facts.Source,
+			Source:           facts.SourceClaim,
+			SourcePV:         facts.SourcePV,
+			ReadErr:          facts.ContentErr,
+			GrowToSourceSize: settings.GrowToSourceSize,
 		})
 	}
 	if err != nil {
 		return outcome.With(outcome.Unchanged, err)
 	}
-	p.Request.VolumeContentSource = content.VolumeContentSource
-	p.Request.CapacityRange.RequiredBytes = max(p.Request.GetCapacityRange().GetRequiredBytes(), content.MinBytes)
+
+	plan.Request.VolumeContentSource = content.VolumeContentSource
+	plan.Request.CapacityRange.RequiredBytes = max(plan.Request.GetCapacityRange().GetRequiredBytes(), content.MinBytes)
 	return nil
 }
 
-func setTopology(f Facts, s Settings, p *Plan) error {
-	if !s.Capabilities.Topology {
+func setTopology(facts Facts, settings Settings, plan *Plan) error {
+	if !settings.Capabilities.Topology {
 		return nil
 	}
-	if f.RequirementErr != nil {
+
+	if facts.RequirementErr != nil {
 		result := outcome.Unchanged
 		reason := ReasonTopology
-		if errors.Is(f.RequirementErr, topology.ErrNodeGone) {
+		if errors.Is(facts.RequirementErr, topology.ErrNodeGone) {
 			reason = ReasonNodeGone
-			if !f.Outstanding {
+			// While an earlier call may still be running, a request for another node could leak its
+			// volume.
+			if !facts.Outstanding {
 				result = outcome.Reschedule
 			}
 		}
-		return WithReason(reason, outcome.With(result, fmt.Errorf("error generating accessibility requirements: %w", f.RequirementErr)))
+		return WithReason(reason,
+			outcome.With(result, fmt.Errorf("error generating accessibility requirements: %w", facts.RequirementErr)))
 	}
-	p.Request.AccessibilityRequirements = f.Requirement
-	p.Reschedulable = f.SelectedNode != ""
+
+	plan.Request.AccessibilityRequirements = facts.Requirement
+	plan.Reschedulable = facts.SelectedNode != ""
 	return nil
 }
 
-func setSecrets(f Facts, _ Settings, p *Plan) (err error) {
-	p.Secrets, err = volume.ResolveSecrets(f.Translated.Parameters, secret.Names{
-		PVName: p.VolumeName(), ClaimName: f.Claim.Name, ClaimNamespace: f.Claim.Namespace, ClaimAnnotations: f.Claim.Annotations,
+func setSecrets(facts Facts, _ Settings, plan *Plan) (err error) {
+	plan.Secrets, err = volume.ResolveSecrets(facts.Translated.Parameters, secret.Names{
+		PVName:           plan.VolumeName(),
+		ClaimName:        facts.Claim.Name,
+		ClaimNamespace:   facts.Claim.Namespace,
+		ClaimAnnotations: facts.Claim.Annotations,
 	})
 	return err
 }
 
-func setParameters(f Facts, s Settings, p *Plan) error {
-	parameters, err := volume.Parameters(f.Translated.Parameters)
+func setParameters(facts Facts, settings Settings, plan *Plan) error {
+	parameters, err := volume.Parameters(facts.Translated.Parameters)
 	if err != nil {
-		return failed("stripping the reserved parameters of StorageClass %q: %w", f.Class.Name, err)
+		return failed("stripping the reserved parameters of StorageClass %q: %w", facts.Class.Name, err)
 	}
-	if s.ExtraCreateMetadata {
-		parameters[wellknown.ParamClaimName] = f.Claim.Name
-		parameters[wellknown.ParamClaimNamespace] = f.Claim.Namespace
-		parameters[wellknown.ParamPVName] = p.VolumeName()
+	if settings.ExtraCreateMetadata {
+		parameters[wellknown.ParamClaimName] = facts.Claim.Name
+		parameters[wellknown.ParamClaimNamespace] = facts.Claim.Namespace
+		parameters[wellknown.ParamPVName] = plan.VolumeName()
 	}
-	p.Request.Parameters = parameters
+	plan.Request.Parameters = parameters
 	return nil
 }
 
-func setMetadata(f Facts, s Settings, p *Plan) (err error) {
-	if err := volume.AddClaimMetadata(p.Request.GetParameters(), f.Claim, s.CreateMetadata); err != nil {
+// setMetadata passes the selected labels and annotations of the claim on to the driver and to the
+// PersistentVolume. It also adds the annotations for the delete delay of the class.
+func setMetadata(facts Facts, settings Settings, plan *Plan) (err error) {
+	if err := volume.AddClaimMetadata(plan.Request.GetParameters(), facts.Claim, settings.CreateMetadata); err != nil {
 		return err
 	}
-	if p.Labels, p.Annotations, err = volume.CopiedToPV(f.Claim, s.CopyToPV); err != nil {
+	if plan.Labels, plan.Annotations, err = volume.CopiedToPV(facts.Claim, settings.CopyToPV); err != nil {
 		return err
 	}
-	if ofClass := delay.ForNewVolume(f.Claim, f.Class); ofClass != nil {
-		maps.Copy(ofClass, p.Annotations) // These are from the claim, which cannot set a key of ours.
-		p.Annotations = ofClass
+
+	if ofClass := delay.ForNewVolume(facts.Claim, facts.Class); ofClass != nil {
+		// The annotations from the claim can't override those from the class, because the sidecar's
+		// own keys are never copied from a claim.
+		maps.Copy(ofClass, plan.Annotations)
+		plan.Annotations = ofClass
 	}
 	return nil
 }
 
-func setAttributesClass(f Facts, s Settings, p *Plan) error {
-	if p.VACName == "" {
+func setAttributesClass(facts Facts, settings Settings, plan *Plan) error {
+	if plan.VACName == "" {
 		return nil
 	}
-	if f.VACErr != nil {
-		return fmt.Errorf("read VolumeAttributesClass %q: %w", p.VACName, f.VACErr)
+	if facts.VACErr != nil {
+		return fmt.Errorf("read VolumeAttributesClass %q: %w", plan.VACName, facts.VACErr)
 	}
-	if f.VAC.DriverName != s.Driver {
-		return failed("VolumeAttributesClass %q is for driver %q, not for %q", p.VACName, f.VAC.DriverName, s.Driver)
+	if facts.VAC.DriverName != settings.Driver {
+		return failed("VolumeAttributesClass %q is for driver %q, not for %q",
+			plan.VACName, facts.VAC.DriverName, settings.Driver)
 	}
-	p.VAC = f.VAC
-	p.Request.MutableParameters = f.VAC.Parameters
+	plan.VAC = facts.VAC
+	plan.Request.MutableParameters = facts.VAC.Parameters
 	return nil
 }

@@ -15,29 +15,42 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// DeletionDelay is the time in which the deletion of a released volume can be undone. The zero value is none.
+// DeletionDelay is the period for which the volume of a released PersistentVolume is kept, so that
+// the deletion of its claim can be undone. The zero value means that there is no delay.
 type DeletionDelay struct {
 	Duration time.Duration
-	// Source is the flag or the annotation that sets the delay, and Value its text.
-	Source, Value string
-	// Until is the end of the wait. FromSeen reports that the PersistentVolume does not tell when it was released, so that a
-	// restart begins the wait again.
-	Until    time.Time
+	// Source names the flag or the annotation that sets the delay.
+	Source string
+	// Value is the text of that flag or annotation.
+	Value string
+	// Until is when the delay ends.
+	Until time.Time
+	// FromSeen reports that the PersistentVolume does not say when it was released. The delay then
+	// counts from when the release was seen, and begins again after a restart.
 	FromSeen bool
-	// Err is set if the annotation is no duration. The volume is kept until that is repaired.
+	// Err is set if the annotation can't be used as a duration. The volume is kept until the
+	// annotation is corrected.
 	Err error
 }
 
-// DeletionDelay returns the delay of pv; none if its volume is not to be deleted or is temporary, or if pv itself is being
-// deleted. class is its StorageClass, nil if that is gone. seen is when the caller first saw the release.
-func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen time.Time) DeletionDelay {
+// DeletionDelay returns the delay of pv. There is no delay if pv itself is being deleted, if its
+// volume is not to be deleted, or if it belongs to a temporary claim (see wellknown.AnnTemporary).
+//
+// class is the StorageClass of pv, or nil if that is gone. seen is when the caller first saw that
+// pv was released.
+func (s Settings) DeletionDelay(
+	pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen time.Time,
+) DeletionDelay {
 	if pv.DeletionTimestamp != nil || !volume.ShouldDelete(pv) || delay.IsTemporary(pv) {
 		return DeletionDelay{}
 	}
+
 	d := s.configuredDelay(pv, class)
 	switch released := pv.Status.LastPhaseTransitionTime; {
 	case d.Err != nil:
-	case d.Duration == 0: // whatever the clock of the API server says
+		// An invalid delay has no end.
+	case d.Duration == 0:
+		// There is no wait, even if the API server's clock puts the release in the future.
 		return DeletionDelay{}
 	case released.IsZero():
 		d.Until = seen.Add(d.Duration)
@@ -48,17 +61,22 @@ func (s Settings) DeletionDelay(pv *corev1.PersistentVolume, class *storagev1.St
 	return d
 }
 
-// configuredDelay returns the delay without its end. Only the annotation of the class can shorten a wait: a class or a
-// flag that merely goes missing must not permit a deletion.
+// configuredDelay returns the delay that applies to pv, without computing its end. The annotation
+// of the class takes precedence. Without it, the longer of the PersistentVolume's annotation and
+// the flag applies, because a class or a flag that merely goes missing must not permit a deletion.
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
+	// An earlier release that didn't understand delays in days may have kept this volume without a
+	// time limit. Those days may have passed long ago, and an upgrade must not delete anything.
 	if delay.PredatesDays(pv, class) {
 		d, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
 		d.Duration = 0
-		d.Err = fmt.Errorf("the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
-			"such as 168h; the data is then deleted immediately if the volume was released longer ago",
+		d.Err = fmt.Errorf(
+			"the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
+				"such as 168h; the data is then deleted immediately if the volume was released longer ago",
 			d.Source, d.Value)
 		return d
 	}
+
 	if class != nil {
 		if ofClass, annotated := annotatedDelay("StorageClass", &class.ObjectMeta); annotated {
 			return ofClass
@@ -70,11 +88,13 @@ func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.
 	return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay", Value: s.DeleteDelay.String()}
 }
 
-// annotatedDelay returns the delay in the annotation of an object of that kind, and whether there is one.
+// annotatedDelay returns the delay in the annotation of owner, and whether owner has that
+// annotation. kind is the kind of owner, for use in messages.
 func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, annotated bool) {
 	if d.Value, annotated = owner.Annotations[wellknown.AnnDeleteDelay]; !annotated {
 		return d, false
 	}
+
 	d.Source = "annotation " + wellknown.AnnDeleteDelay + " of " + kind + " " + owner.Name
 	if duration, err := delay.Parse(d.Value); err == nil {
 		d.Duration = duration
@@ -86,7 +106,7 @@ func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, ann
 	return d, true
 }
 
-// Holds reports whether the volume must not be deleted at that time.
+// Holds reports whether the delay still prevents the deletion of the volume.
 func (d DeletionDelay) Holds(now time.Time) bool { return d.Err != nil || now.Before(d.Until) }
 
 // String says until when the volume is kept, or why there is no such time.
@@ -102,18 +122,27 @@ func (d DeletionDelay) String() string {
 		d.Until.UTC().Format(time.RFC3339), delay.Format(d.Duration), start, d.Source)
 }
 
-// EventDelayed is for a volume that waits. protected reports that its PersistentVolume has the finalizer.
+// EventDelayed returns the event for a volume that is waiting for its delay to end. protected
+// reports that its PersistentVolume has the sidecar's finalizer.
 func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 	undelete := hint.Command(remedy.UndeleteVolumes(pvName))
 	switch {
 	case d.Err != nil:
 		return EventDeleteFailed(d.Err)
 	case protected:
-		return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-			"Delete delay: %s. Deleting the PersistentVolume ends the wait and deletes the volume with its data. To get the data back, run: %s",
-			d, undelete)}
+		return Event{
+			Type:   corev1.EventTypeNormal,
+			Reason: "VolumeDelete",
+			Message: fmt.Sprintf(
+				"Delete delay: %s. Deleting the PersistentVolume ends the wait and deletes the volume with its data. To get the data back, run: %s",
+				d, undelete),
+		}
 	}
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: fmt.Sprintf(
-		"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added. "+
-			"To get the data back, run: %s", d, undelete)}
+	return Event{
+		Type:   corev1.EventTypeNormal,
+		Reason: "VolumeDelete",
+		Message: fmt.Sprintf(
+			"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added. "+
+				"To get the data back, run: %s", d, undelete),
+	}
 }

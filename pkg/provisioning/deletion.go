@@ -18,38 +18,48 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// DeletionFacts are the objects that the deletion of a volume depends on. They are read-only.
+// DeletionFacts are the objects that the DeleteVolume request for a PersistentVolume depends on.
+// They are read-only.
 type DeletionFacts struct {
 	PV *corev1.PersistentVolume
-	// Class is the StorageClass that volume.DeletionClass names, and Claim the claim that PV was bound to; nil if they do not exist.
+	// Class is the StorageClass that volume.DeletionClass names, or nil if there is none.
 	Class *storagev1.StorageClass
+	// Claim is the claim that PV was bound to, or nil if it does not exist.
 	Claim *corev1.PersistentVolumeClaim
-	// SameHandle has all PersistentVolumes with the volume of PV, including PV. The controllers leave this field and the
-	// next three empty, because their table of guards judges the other volumes.
+
+	// SameHandle has all PersistentVolumes with the same volume as PV, including PV itself. The
+	// controllers leave this field and the next three empty, because they use package guard to
+	// check for shared volumes.
 	SameHandle []*corev1.PersistentVolume
-	// UnsavedPV is the name of a PersistentVolume that is being created for the volume; empty for none.
+	// UnsavedPV is the name of a PersistentVolume that is being created for the volume, if any.
 	UnsavedPV string
-	// Volume is the volume of PV. SamePlace has the volumes with other handles that may have its data, and those with
-	// its handle that are Delayed.
-	Volume    Volume
+	// Volume is the volume of PV.
+	Volume Volume
+	// SamePlace has the volumes with other handles that may share its data, and the volumes with
+	// the same handle that are waiting for their delete delay.
 	SamePlace []Volume
-	// Node is the node of this process in node deployment, else empty. NodeTopology is its topology; nil if unknown.
-	Node         string
+
+	// Node is the node of this process with --node-deployment, and is otherwise empty.
+	Node string
+	// NodeTopology is the topology of Node, or nil if it is unknown.
 	NodeTopology *csi.Topology
 }
 
-// Deletion is the plan for the deletion of a volume. It has no contents of secrets.
+// Deletion is the plan for the deletion of a volume. It contains no Secret values, and its objects
+// are read-only.
 type Deletion struct {
-	// PV is the PersistentVolume, and AsCSI its CSI form, which is PV itself if that has a CSI source. Read-only.
-	PV, AsCSI *corev1.PersistentVolume
-	// Secret is the secret for DeleteVolume; nil for none.
+	PV *corev1.PersistentVolume
+	// AsCSI is PV translated to CSI, or PV itself if that already has a CSI source.
+	AsCSI *corev1.PersistentVolume
+	// Secret is the Secret for DeleteVolume, or nil if the call is made without one.
 	Secret *corev1.SecretReference
-	// Note is why an expected secret is not used; empty for none. Warning is the same for an event on PV.
-	Note    string
+	// Note explains why an expected Secret is not used. It is otherwise empty.
+	Note string
+	// Warning is set if PV should get an event that says why no Secret is used.
 	Warning error
 }
 
-// Migrated reports whether the PersistentVolume has the source of the in-tree plugin.
+// Migrated reports whether the PersistentVolume has the volume source of the in-tree plugin.
 func (d Deletion) Migrated() bool { return d.AsCSI != d.PV }
 
 // Handle returns the volume handle.
@@ -60,61 +70,68 @@ func (d Deletion) Request(secrets map[string]string) *csi.DeleteVolumeRequest {
 	return &csi.DeleteVolumeRequest{VolumeId: d.Handle(), Secrets: secrets}
 }
 
-// deleteRequestCheck is a condition for a deletion. apply returns an error if it does not hold, and else sets fields of the deletion.
+// deleteRequestCheck is one step in planning a deletion.
 type deleteRequestCheck struct {
 	Check
+	// apply returns an error if the condition does not hold. Otherwise it fills in its part of the
+	// Deletion.
 	apply func(f DeletionFacts, s Settings, t Translator, d *Deletion) error
 }
 
 var deleteRequestChecks = []deleteRequestCheck{
-	{Check{"PersistentVolumeTranslated", "the PersistentVolume belongs to the driver, or can be translated to CSI"}, checkPVTranslation},
+	{Check{"PersistentVolumeTranslated", "the PersistentVolume belongs to the driver, or can be translated to CSI"},
+		checkPVTranslation},
 	{Check{"VolumeAccessible", "the volume is accessible from this node"}, checkAccessible},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, checkDeletionCapabilities},
 	{Check{"SecretResolved", "the name of the deletion secret can be resolved"}, setDeletionSecret},
 	{Check{"VolumeUnshared", "no other PersistentVolume has the volume"}, checkUnshared},
 }
 
-// DeletionChecks returns the checks of PlanDeletion in their order.
+// DeletionChecks returns the checks of PlanDeletion in order.
 func DeletionChecks() []Check {
 	return checksOf(deleteRequestChecks, func(c deleteRequestCheck) Check { return c.Check })
 }
 
-// PlanDeletion returns how the volume is deleted, and how many of the DeletionChecks passed before the first error. The outcome of an error is
-// NotOurs if another instance deletes the volume. translator may be nil.
-func PlanDeletion(f DeletionFacts, s Settings, translator Translator) (d Deletion, passed int, err error) {
-	d = Deletion{PV: f.PV, AsCSI: f.PV}
+// PlanDeletion returns how to delete the volume, and how many of the DeletionChecks passed before
+// the first error. The outcome of the error is NotOurs if the sidecar on another node is
+// responsible for the volume. translator may be nil.
+func PlanDeletion(facts DeletionFacts, settings Settings, translator Translator) (d Deletion, passed int, err error) {
+	d = Deletion{PV: facts.PV, AsCSI: facts.PV}
 	for i := range deleteRequestChecks {
-		if err := deleteRequestChecks[i].apply(f, s, translator, &d); err != nil {
+		if err := deleteRequestChecks[i].apply(facts, settings, translator, &d); err != nil {
 			return d, i, err
 		}
 	}
 	return d, len(deleteRequestChecks), nil
 }
 
-func checkPVTranslation(f DeletionFacts, s Settings, t Translator, d *Deletion) error {
-	if t != nil && t.IsMigratable(f.PV) {
-		asCSI, err := t.TranslateToCSI(f.PV)
+func checkPVTranslation(facts DeletionFacts, settings Settings, translator Translator, deletion *Deletion) error {
+	if translator != nil && translator.IsMigratable(facts.PV) {
+		asCSI, err := translator.TranslateToCSI(facts.PV)
 		if err != nil {
-			return fmt.Errorf("translate PersistentVolume %s to CSI: %w", f.PV.Name, err)
+			return fmt.Errorf("translate PersistentVolume %s to CSI: %w", facts.PV.Name, err)
 		}
-		d.AsCSI = asCSI
+		deletion.AsCSI = asCSI
 	}
-	switch source := d.AsCSI.Spec.CSI; {
+
+	switch source := deletion.AsCSI.Spec.CSI; {
 	case source == nil:
-		return fmt.Errorf("PersistentVolume %s has no CSI source", f.PV.Name)
-	case !s.Serves(source.Driver):
-		return fmt.Errorf("PersistentVolume %s is translated to a volume of driver %q, not of %q", f.PV.Name, source.Driver, s.Driver)
+		return fmt.Errorf("PersistentVolume %s has no CSI source", facts.PV.Name)
+	case !settings.Serves(source.Driver):
+		return fmt.Errorf("PersistentVolume %s is translated to a volume of driver %q, not of %q",
+			facts.PV.Name, source.Driver, settings.Driver)
 	}
 	return nil
 }
 
-func checkAccessible(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
-	if f.Node == "" {
+// checkAccessible limits a sidecar with --node-deployment to the volumes that its node can reach.
+func checkAccessible(facts DeletionFacts, _ Settings, _ Translator, deletion *Deletion) error {
+	if facts.Node == "" {
 		return nil
 	}
-	accessible, err := topology.Accessible(d.AsCSI.Spec.NodeAffinity, f.NodeTopology)
+	accessible, err := topology.Accessible(deletion.AsCSI.Spec.NodeAffinity, facts.NodeTopology)
 	if err == nil && !accessible {
-		err = outcome.With(outcome.NotOurs, fmt.Errorf("the volume is not accessible from node %s", f.Node))
+		err = outcome.With(outcome.NotOurs, fmt.Errorf("the volume is not accessible from node %s", facts.Node))
 	}
 	return err
 }
@@ -129,49 +146,60 @@ func checkDeletionCapabilities(_ DeletionFacts, s Settings, _ Translator, _ *Del
 	return nil
 }
 
-func setDeletionSecret(f DeletionFacts, s Settings, t Translator, d *Deletion) error {
-	class := f.Class
-	if class != nil && d.Migrated() {
+// setDeletionSecret determines the Secret for DeleteVolume, or why the call is made without one.
+func setDeletionSecret(facts DeletionFacts, settings Settings, translator Translator, deletion *Deletion) error {
+	class := facts.Class
+	if class != nil && deletion.Migrated() {
 		var err error
-		if class, err = s.TranslateClass(class, t); err != nil {
-			return fmt.Errorf("storage class translation of %q: %w", f.Class.Name, err)
+		if class, err = settings.TranslateClass(class, translator); err != nil {
+			return fmt.Errorf("storage class translation of %q: %w", facts.Class.Name, err)
 		}
 	}
-	ref, note, err := volume.DeletionSecret(f.PV, class, f.Claim)
-	switch allowed := s.DeletionSecretNamespaces; {
-	case errors.Is(err, secret.ErrNoAnnotation): // the annotation with the name of the secret was deleted with the claim
-		d.Note = err.Error()
-		d.Warning = fmt.Errorf("deleting PersistentVolume %s without a secret: %w", f.PV.Name, err)
+
+	ref, note, err := volume.DeletionSecret(facts.PV, class, facts.Claim)
+	switch allowed := settings.DeletionSecretNamespaces; {
+	case errors.Is(err, secret.ErrNoAnnotation):
+		// The name of the Secret came from an annotation of the claim, which was deleted with it.
+		deletion.Note = err.Error()
+		deletion.Warning = fmt.Errorf("deleting PersistentVolume %s without a secret: %w", facts.PV.Name, err)
 	case err != nil:
-		return fmt.Errorf("secret for deleting PersistentVolume %s: %w", f.PV.Name, err)
+		return fmt.Errorf("secret for deleting PersistentVolume %s: %w", facts.PV.Name, err)
 	case ref != nil && len(allowed) > 0 && !slices.Contains(allowed, ref.Namespace):
-		d.Warning = fmt.Errorf("secret %s/%s is not read: its namespace is not among --deletion-secret-namespaces; deleting without a secret", ref.Namespace, ref.Name)
+		deletion.Warning = fmt.Errorf(
+			"secret %s/%s is not read: its namespace is not among --deletion-secret-namespaces; deleting without a secret",
+			ref.Namespace, ref.Name)
 	default:
-		d.Secret = ref
-		d.Note = note
+		deletion.Secret = ref
+		deletion.Note = note
 	}
 	return nil
 }
 
-// ErrClaimExists means that a PersistentVolume is in the phase Released although its claim exists.
+// ErrClaimExists means that a PersistentVolume is Released although its claim exists.
 var ErrClaimExists = errors.New("the volume is not deleted while its PVC exists")
 
-// CheckUnclaimed returns ErrClaimExists if the claim may use the volume, or asks for it by name. claim is one in the
-// namespace of claimRef; nil for none. The phase Released does not tell: it lags behind when claimRef is pointed to
+// CheckUnclaimed returns ErrClaimExists if the claim may be using the volume, or requests it by
+// name. claim is a claim in the namespace of pv's claimRef, or nil. The phase Released doesn't
+// prove that a volume is unclaimed, because the phase lags behind when claimRef is changed to
 // another claim.
 func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
 	if claim == nil || pv.Spec.ClaimRef == nil {
 		return nil
 	}
+
 	if claim.UID != pv.Spec.ClaimRef.UID {
 		if claim.Spec.VolumeName != pv.Name || s.isPopulatorHelper(claim, pv) {
 			return nil
 		}
-		// A claim from a backup has a new UID, so Kubernetes does not bind it. Its user wants the data back.
-		return fmt.Errorf("%w: PVC %s/%s requests PersistentVolume %s. A file restore into that PVC would overwrite the data. To bind the two, run: %s",
+		// A claim that was restored from a backup has a new UID, so Kubernetes does not bind it.
+		// Its user wants the data back.
+		return fmt.Errorf(
+			"%w: PVC %s/%s requests PersistentVolume %s. A file restore into that PVC would overwrite the data. To bind the two, run: %s",
 			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, hint.Command(remedy.Bind(pv, claim)))
 	}
-	// A claim that got another volume while this one was created for it has never used it, and never can.
+
+	// A claim that was bound to another volume while this one was being created for it has never
+	// used this one, and never can.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
 	if boundElsewhere && s.NamedForItsClaim(pv) {
 		return nil
@@ -179,16 +207,16 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 	return fmt.Errorf("%w: PersistentVolume %s refers to PVC %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
 }
 
-// isPopulatorHelper reports whether a volume populator had the volume created for this claim, and has
-// handed it to the one in claimRef. Such a helper is named like prime-<UID>. It can stay behind as
-// Lost, although nobody wants the data back.
+// isPopulatorHelper reports whether claim is the helper through which a volume populator created
+// the volume, before handing it to the claim in claimRef. A helper has a name like prime-<UID>. It
+// can stay behind in the phase Lost, although nobody wants the data back.
 func (s Settings) isPopulatorHelper(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
 	helper := &corev1.ObjectReference{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID}
 	target := string(pv.Spec.ClaimRef.UID)
 	return target != "" && strings.HasSuffix(claim.Name, target) && s.isNamedFor(pv.Name, helper)
 }
 
-// EventDeletionWaits is for a deletion that waits for something that needs no repair.
+// EventDeletionWaits returns the Normal event that says what a deletion is waiting for.
 func EventDeletionWaits(cause error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
 }

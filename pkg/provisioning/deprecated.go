@@ -13,16 +13,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Resumed is the input that the recording of the operation may have ended.
+// Resumed is an input for the state machine that asks again whether the operation has been recorded
+// in its Lease.
 //
 // Deprecated: RecordOperation waits for its result.
 type Resumed struct{}
 
 func (Resumed) input() {}
 
-// RecordingDelayed is the input that the operation cannot be recorded yet.
+// RecordingDelayed is an input that means that the operation cannot be recorded yet.
 //
-// Deprecated: it only leads to an event. Record EventNotRecorded.
+// Deprecated: This input only leads to an event. Record EventNotRecorded instead.
 type RecordingDelayed struct{ Err error }
 
 func (RecordingDelayed) input() {}
@@ -40,6 +41,7 @@ func CheckReachable(plan *Plan, vol *csi.Volume) error {
 		}
 		return true
 	}
+
 	accessible := vol.GetAccessibleTopology()
 	if plan.SelectedNode == "" || len(accessible) == 0 || slices.ContainsFunc(accessible, includesNode) {
 		return nil
@@ -48,71 +50,79 @@ func CheckReachable(plan *Plan, vol *csi.Volume) error {
 		plan.SelectedNode)
 }
 
-// CheckUnshared is CheckUnused for the PersistentVolumes with the same handle. unsavedPV is the name of one that is
-// being created; empty for none.
+// CheckUnshared is like CheckUnused, for PersistentVolumes that have the same handle. unsavedPV is
+// the name of such a PersistentVolume that is being created, if any.
 //
-// Deprecated: it does not know of volumes with the same directory. Use CheckUnused.
+// Deprecated: This method doesn't detect volumes that share a directory. Use CheckUnused.
 func (d Deletion) CheckUnshared(pvs []*corev1.PersistentVolume, unsavedPV string) error {
 	return checkUnshared(DeletionFacts{SameHandle: pvs, UnsavedPV: unsavedPV}, Settings{}, nil, &d)
 }
 
-// EventVolumeKept is for a PersistentVolume that is deleted without a claim.
+// EventVolumeKept returns the event for a PersistentVolume that is deleted without a claim.
 //
-// Deprecated: use EventUnboundPVDeleted, which names the volume.
+// Deprecated: Use EventUnboundPVDeleted, which names the volume.
 func EventVolumeKept() Event { return EventUnboundPVDeleted("") }
 
-// EventAttached is for a volume that cannot be deleted until it is detached.
+// EventAttached returns the event for a volume that cannot be deleted until it is detached.
 //
-// Deprecated: use EventDeletionWaits.
+// Deprecated: Use EventDeletionWaits.
 func EventAttached(err error) Event { return EventDeletionWaits(err) }
 
-// NamesClaim reports whether the handle contains the name of the claim, outside the name of the volume.
+// NamesClaim reports whether the handle contains the name of the claim, other than as a part of the
+// volume's name.
 //
-// Deprecated: that says nothing about the directory of the volume.
+// Deprecated: The result says nothing about the directory of the volume.
 func (v Volume) NamesClaim() bool {
 	return v.Claim.Name != "" && strings.Contains(v.Handle, v.Claim.Name) &&
 		strings.Contains(strings.ReplaceAll(v.Handle, v.Name, "\x00"), v.Claim.Name)
 }
 
-// checkUnshared finds something only in the deprecated fields of DeletionFacts, which the controllers leave empty.
-func checkUnshared(f DeletionFacts, _ Settings, _ Translator, d *Deletion) error {
-	doomed := f.Volume
-	others := slices.Clone(f.SamePlace)
-	doomed.PV = d.PV
-	doomed.Handle = d.Handle()
-	if f.UnsavedPV != "" {
-		others = append(others, Volume{Name: f.UnsavedPV, Handle: doomed.Handle})
+// checkUnshared returns an error if another volume may need the data. It depends on fields of
+// DeletionFacts that the controllers leave empty, so it always passes for them.
+func checkUnshared(facts DeletionFacts, _ Settings, _ Translator, deletion *Deletion) error {
+	toDelete := facts.Volume
+	others := slices.Clone(facts.SamePlace)
+	toDelete.PV = deletion.PV
+	toDelete.Handle = deletion.Handle()
+
+	if facts.UnsavedPV != "" {
+		others = append(others, Volume{Name: facts.UnsavedPV, Handle: toDelete.Handle})
 	}
-	for _, pv := range f.SameHandle {
-		others = append(others, Volume{Name: pv.Name, Handle: doomed.Handle, PV: pv})
+	for _, pv := range facts.SameHandle {
+		others = append(others, Volume{Name: pv.Name, Handle: toDelete.Handle, PV: pv})
 	}
-	return CheckUnused(doomed, others)
+	return CheckUnused(toDelete, others)
 }
 
-// checkSavedUnused is CheckUnused for a volume that has a PersistentVolume.
-func checkSavedUnused(doomed Volume, others []Volume) (wait error) {
+// checkSavedUnused implements CheckUnused for a volume that has a PersistentVolume. If another
+// volume with the same data is retained, that takes precedence over any reason to wait.
+func checkSavedUnused(toDelete Volume, others []Volume) (wait error) {
 	var retained error
 	for _, other := range others {
 		saved := other.PV != nil
-		if isItself := saved && doomed.PV.UID == other.PV.UID; isItself || !doomed.SharesData(other) {
+		if isItself := saved && toDelete.PV.UID == other.PV.UID; isItself || !toDelete.SharesData(other) {
 			continue
 		}
-		sameHandle := doomed.Handle == other.Handle
-		switch retains := saved && other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
+
+		sameHandle := toDelete.Handle == other.Handle
+		switch retains := saved &&
+			other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
 		case retains && sameHandle:
-			return &RetainedError{handle: doomed.Handle, pv: other.Name}
+			return &RetainedError{handle: toDelete.Handle, pv: other.Name}
 		case retains:
-			retained = &RetainedError{handle: doomed.Handle, pv: other.Name, samePlace: true}
+			retained = &RetainedError{handle: toDelete.Handle, pv: other.Name, samePlace: true}
 		case !saved, !volume.ShouldDelete(other.PV):
-			wait = errors.New(sharing(doomed.Handle, other.Name, !sameHandle) + " and is not deleted before that one is")
+			// The other volume is still being created, or is not ready to be deleted.
+			wait = errors.New(sharing(toDelete.Handle, other.Name, !sameHandle) + " and is not deleted before that one is")
 		case other.Delayed && wait == nil:
-			wait = fmt.Errorf("%s, which %w", sharing(doomed.Handle, other.Name, !sameHandle), ErrDelayed)
+			wait = fmt.Errorf("%s, which %w", sharing(toDelete.Handle, other.Name, !sameHandle), ErrDelayed)
 		}
 	}
 	return cmp.Or(retained, wait)
 }
 
-// sharing says that the volume with the handle has the data of a PersistentVolume.
+// sharing returns a message that says that a volume shares its data with a PersistentVolume.
+// samePlace means that they may share a directory, rather than a handle.
 func sharing(handle, pv string, samePlace bool) string {
 	if samePlace {
 		return fmt.Sprintf("volume %q may have the same directory as PersistentVolume %s", handle, pv)
@@ -120,47 +130,62 @@ func sharing(handle, pv string, samePlace bool) string {
 	return fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", handle, pv)
 }
 
-// RetainedError means that another PersistentVolume with the reclaim policy Retain has the volume. That policy decides
-// about the data, so the released PersistentVolume is removed without DeleteVolume. If it waited instead, it would
-// delete the volume as soon as the other one is removed.
+// RetainedError means that another PersistentVolume with the reclaim policy Retain has the same
+// volume. That policy decides about the data, so the released PersistentVolume is removed without
+// DeleteVolume. If it waited instead, the volume would be deleted as soon as the other
+// PersistentVolume is removed.
 //
-// Deprecated: the deleter has its own verdicts. Only CheckUnused and PlanDeletion return this.
+// Deprecated: The deleter no longer uses this error. Only CheckUnused and PlanDeletion return it.
 type RetainedError struct {
-	handle, pv string
-	samePlace  bool
+	handle    string
+	pv        string
+	samePlace bool
 }
 
 func (e *RetainedError) Error() string {
 	return sharing(e.handle, e.pv, e.samePlace) + ", whose reclaim policy is Retain"
 }
 
-// SamePlace reports that the other PersistentVolume has another handle, so that none will have this one.
+// SamePlace reports whether the other PersistentVolume shares only the directory. In that case it
+// has a different handle, so it won't keep track of this one.
 func (e *RetainedError) SamePlace() bool { return e.samePlace }
 
-// ErrDelayed means that a volume is not deleted while a PersistentVolume with its data waits for its delete delay.
+// ErrDelayed means that a volume can't be deleted yet, because another PersistentVolume with the
+// same data is waiting for its delete delay.
 //
-// Deprecated: the deleter has its own verdicts. Only CheckUnused and PlanDeletion return this.
+// Deprecated: The deleter no longer uses this error. Only CheckUnused and PlanDeletion return it.
 var ErrDelayed = errors.New("waits for its delete delay")
 
-// EventSharedPlace reports a volume that loses its PersistentVolume because it may have the data of a retained one.
+// EventSharedPlace returns the Warning for a volume that is kept without a PersistentVolume,
+// because it may share its directory with a retained volume.
 //
-// Deprecated: the deleter has its own events.
+// Deprecated: The deleter has its own events.
 func EventSharedPlace(cause *RetainedError) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and its volume is kept: %v. Delete the volume in the storage system unless a PersistentVolume has it or its directory", cause)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "VolumeKept",
+		Message: fmt.Sprintf(
+			"The PersistentVolume is removed and its volume is kept: %v. Delete the volume in the storage system unless a PersistentVolume has it or its directory",
+			cause),
+	}
 }
 
-// EventRetained is for a PersistentVolume that is removed without its volume.
+// EventRetained returns the event for a PersistentVolume that is removed without its volume.
 //
-// Deprecated: the deleter has its own events.
+// Deprecated: The deleter has its own events.
 func EventRetained(cause *RetainedError) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and its volume is kept: %v", cause)}
+	return Event{
+		Type:   corev1.EventTypeNormal,
+		Reason: "VolumeKept",
+		Message: fmt.Sprintf(
+			"The PersistentVolume is removed and its volume is kept: %v", cause),
+	}
 }
 
 // AtWork reports whether the driver may be creating the volume right now.
 //
-// Deprecated: a call that got no answer may go on, whatever later ones answer. Use Calls.Wait.
+// Deprecated: A call that got no response may still be running, regardless of the responses to
+// later calls. Use Calls.Wait.
 func AtWork(s State) bool {
 	_, calling := s.(Creating)
 	open, isOpen := s.(Uncertain)

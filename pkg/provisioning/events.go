@@ -13,25 +13,37 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// Event is an event on a claim or a PersistentVolume. Type and Reason are API, and so are the messages that external-provisioner has too.
+// Event is a Kubernetes event to record on a claim or a PersistentVolume. Type and Reason are part
+// of the API, and so are the messages that external-provisioner also uses.
 type Event struct {
-	Type, Reason, Message string
-	// FromProvisioner reports that the source component is external-provisioner instead of the driver. The spam filter of
-	// client-go counts by source, so that such an event is not dropped after many failures of its claim.
+	Type    string
+	Reason  string
+	Message string
+	// FromProvisioner makes external-provisioner the source component, instead of the driver. The
+	// spam filter of client-go counts events by source, so such an event is not dropped after many
+	// failures of its claim.
 	FromProvisioner bool
-	// BeginsAttempt reports that an attempt starts.
+	// BeginsAttempt marks the start of an attempt. With --quiet-events, only the first such event
+	// of a claim is recorded.
 	BeginsAttempt bool
-	// Secondary reports that the event is a warning about an attempt that continues.
+	// Secondary marks a Warning that accompanies an attempt, rather than being its result. With
+	// --quiet-events, repeats of such Warnings are tracked separately from failures.
 	Secondary bool
 }
 
-// EventProvisioning is recorded at the start of each attempt.
+// EventProvisioning returns the event for the start of an attempt.
 func EventProvisioning(claim *corev1.PersistentVolumeClaim) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", BeginsAttempt: true, Message: fmt.Sprintf("External provisioner is provisioning volume for claim %q", klog.KObj(claim))}
+	return Event{
+		Type:          corev1.EventTypeNormal,
+		Reason:        "Provisioning",
+		BeginsAttempt: true,
+		Message:       fmt.Sprintf("External provisioner is provisioning volume for claim %q", klog.KObj(claim)),
+	}
 }
 
-// EventInProgress is recorded once for a claim with --quiet-events. failure is the last error message, empty for none. calling reports that a
-// CreateVolume call is running.
+// EventInProgress returns the event that --quiet-events records once for a claim that still has no
+// volume. failure is the last error message, if any. calling reports that a CreateVolume call is
+// running.
 func EventInProgress(claim *corev1.PersistentVolumeClaim, since time.Duration, failure string, calling bool) Event {
 	state := failure
 	switch {
@@ -40,104 +52,185 @@ func EventInProgress(claim *corev1.PersistentVolumeClaim, since time.Duration, f
 	case calling:
 		state = "waiting for the driver again, after " + failure
 	}
-	return Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), since, state)}
+	return Event{
+		Type:    corev1.EventTypeNormal,
+		Reason:  "Provisioning",
+		Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), since, state),
+	}
 }
 
 func eventSucceeded(pvName string) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "ProvisioningSucceeded", Message: "Successfully provisioned volume " + pvName}
+	return Event{
+		Type:    corev1.EventTypeNormal,
+		Reason:  "ProvisioningSucceeded",
+		Message: "Successfully provisioned volume " + pvName,
+	}
 }
 
-// EventFailed has the unchanged error as its message.
+// EventFailed returns the Warning for a failed attempt. Its message is the unchanged error.
 func EventFailed(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: err.Error()}
 }
 
+// eventRepeatsOutdated explains why a request is repeated for a topology that no longer applies.
 func eventRepeatsOutdated(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The selected node or its topology is gone. The driver may still be creating the volume there, so the request is repeated for at most an hour: %v", err)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "ProvisioningFailed",
+		Message: fmt.Sprintf(
+			"The selected node or its topology is gone. The driver may still be creating the volume there, so the request is repeated for at most an hour: %v",
+			err),
+	}
 }
 
 func eventInfeasible(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The request is infeasible, retries will be delayed until the PVC, its StorageClass or what they refer to changes: %v", err)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "ProvisioningFailed",
+		Message: fmt.Sprintf(
+			"The request is infeasible, retries will be delayed until the PVC, its StorageClass or what they refer to changes: %v",
+			err),
+	}
 }
 
 func eventPopulator(kind, name string) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "Provisioning", FromProvisioner: true, Message: fmt.Sprintf("Assuming an external populator will provision the volume: this provisioner does not serve data source %s %q", kind, name)}
+	return Event{
+		Type:            corev1.EventTypeNormal,
+		Reason:          "Provisioning",
+		FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"Assuming an external populator will provision the volume: this provisioner does not serve data source %s %q",
+			kind, name),
+	}
 }
 
 func eventNotSaved(pvName string, err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf("The volume is created, and PersistentVolume %s cannot be saved yet: %v", pvName, err)}
+	return Event{
+		Type:    corev1.EventTypeWarning,
+		Reason:  "ProvisioningFailed",
+		Message: fmt.Sprintf("The volume is created, and PersistentVolume %s cannot be saved yet: %v", pvName, err),
+	}
 }
 
+// eventBackToRejected explains why a PersistentVolume that the API server has rejected is retried,
+// although its StorageClass has changed since.
 func eventBackToRejected(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"The driver rejects the changed StorageClass for this volume, so the earlier PersistentVolume is retried. "+
-			"Allow that PersistentVolume, or recreate the PVC. The driver is not asked again until the StorageClass changes, "+
-			"so recreate the PVC, which is still empty, if you have removed the volume or corrected the Secret: %v", err)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "ProvisioningFailed",
+		Message: fmt.Sprintf(
+			"The driver rejects the changed StorageClass for this volume, so the earlier PersistentVolume is retried. "+
+				"Allow that PersistentVolume, or recreate the PVC. The driver is not asked again until the StorageClass changes, "+
+				"so recreate the PVC, which is still empty, if you have removed the volume or corrected the Secret: %v",
+			err),
+	}
 }
 
-// EventStuck is for an operation of an earlier process that cannot be continued.
+// EventStuck returns the Warning for an operation (the CreateVolume calls for one claim) that an
+// earlier process began, and that cannot be continued.
 func EventStuck(driver, volumeName, cause string) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that. "+
-			"Otherwise, an administrator can look for the volume in the storage system of driver %s, and end the operation. %s",
-		volumeName, cause, driver, remedy.Forget())}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "ProvisioningFailed",
+		Message: fmt.Sprintf(
+			"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that. "+
+				"Otherwise, an administrator can look for the volume in the storage system of driver %s, and end the operation. %s",
+			volumeName, cause, driver, remedy.Forget()),
+	}
 }
 
-// eventForgotten is for an operation that an administrator has ended. handle is the volume handle, empty if it is unknown.
+// eventForgotten returns the Warning for an operation that an administrator has ended. handle is
+// the volume handle, if it is known.
 func eventForgotten(driver, volumeName, handle string) Event {
 	volume := fmt.Sprintf("a volume %q", volumeName)
 	if handle != "" {
 		volume += fmt.Sprintf(" with the handle %q", handle)
 	}
-	return Event{Type: corev1.EventTypeWarning, Reason: "OperationForgotten", FromProvisioner: true, Message: fmt.Sprintf(
-		"The CreateVolume operation for this PVC was ended by an administrator. Driver %s may have %s without a PersistentVolume", driver, volume)}
+	return Event{
+		Type:            corev1.EventTypeWarning,
+		Reason:          "OperationForgotten",
+		FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"The CreateVolume operation for this PVC was ended by an administrator. Driver %s may have %s without a PersistentVolume",
+			driver, volume),
+	}
 }
 
-// EventNotRecorded is for a claim that waits because its operation cannot be recorded yet.
+// EventNotRecorded returns the Warning for a claim that has to wait, because its operation cannot
+// be recorded in a Lease yet.
 func EventNotRecorded(err error) Event {
 	return EventFailed(fmt.Errorf("record the operation in a Lease before CreateVolume is called: %w", err))
 }
 
-// EventUnprotected is for an operation that continues without a Lease.
+// EventUnprotected returns the Warning for an operation that continues without being recorded.
 func EventUnprotected(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "OperationNotRecorded", Secondary: true, Message: fmt.Sprintf(
-		"The CreateVolume operation is not recorded in a Lease; if this process is killed during the call, a volume may be left behind: %v", err)}
+	return Event{
+		Type:      corev1.EventTypeWarning,
+		Reason:    "OperationNotRecorded",
+		Secondary: true,
+		Message: fmt.Sprintf(
+			"The CreateVolume operation is not recorded in a Lease; if this process is killed during the call, a volume may be left behind: %v",
+			err),
+	}
 }
 
-// EventDeleteFailed has the unchanged error as its message.
+// EventDeleteFailed returns the Warning for a failed deletion. Its message is the unchanged error.
 func EventDeleteFailed(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Message: err.Error()}
 }
 
-// EventNoSecret is for a deletion that continues without its secret.
+// EventNoSecret returns the Warning for a deletion that continues without its Secret.
 func EventNoSecret(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: err.Error()}
 }
 
-// EventUnboundPVDeleted reports a volume whose PersistentVolume is deleted without a claim.
+// EventUnboundPVDeleted returns the Warning for a volume that is kept, because its PersistentVolume
+// is deleted while it has no claim.
 func EventUnboundPVDeleted(handle string) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is deleted while it has no PVC, so volume %q is kept. If nobody needs its data, "+
-			"delete it in the storage system unless a PersistentVolume has it", handle)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "VolumeKept",
+		Message: fmt.Sprintf(
+			"The PersistentVolume is deleted while it has no PVC, so volume %q is kept. If nobody needs its data, "+
+				"delete it in the storage system unless a PersistentVolume has it", handle),
+	}
 }
 
-// EventUnreachable is for a new volume that no node can reach.
+// EventUnreachable returns the Warning for a new volume that no node can reach.
 func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) Event {
 	segments := make([]string, len(accessible))
 	for i, t := range accessible {
 		segments[i] = "{" + topology.SegmentOf(t.GetSegments()).String() + "}"
 	}
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeUnreachable", FromProvisioner: true, Secondary: true, Message: fmt.Sprintf(
-		"No node can reach volume %s, which the driver has created in %s. Pods that use the PVC stay pending until a node joins there, "+
-			"or the PVC is recreated, which gives up this volume and its data", pv.Name, strings.Join(segments, ", "))}
+	return Event{
+		Type:            corev1.EventTypeWarning,
+		Reason:          "VolumeUnreachable",
+		FromProvisioner: true,
+		Secondary:       true,
+		Message: fmt.Sprintf(
+			"No node can reach volume %s, which the driver has created in %s. Pods that use the PVC stay pending until a node joins there, "+
+				"or the PVC is recreated, which gives up this volume and its data", pv.Name, strings.Join(segments, ", ")),
+	}
 }
 
-// EventPVNotRemoved is for a PersistentVolume that cannot be deleted after its volume.
+// EventPVNotRemoved returns the Warning for a PersistentVolume that cannot be removed after its
+// volume has been deleted.
 func EventPVNotRemoved(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Message: fmt.Sprintf("The volume is deleted, and the PersistentVolume cannot be removed yet: %v", err)}
+	return Event{
+		Type:    corev1.EventTypeWarning,
+		Reason:  "VolumeFailedDelete",
+		Message: fmt.Sprintf("The volume is deleted, and the PersistentVolume cannot be removed yet: %v", err),
+	}
 }
 
-// EventFinalizerNotRemoved is for a PersistentVolume whose volume is kept, if its finalizer cannot be removed.
+// EventFinalizerNotRemoved returns the Warning for a PersistentVolume whose volume is kept, and
+// whose finalizer cannot be removed.
 func EventFinalizerNotRemoved(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Message: fmt.Sprintf("The volume is not to be deleted, and the finalizer of the PersistentVolume cannot be removed: %v", err)}
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "VolumeFailedDelete",
+		Message: fmt.Sprintf(
+			"The volume is not to be deleted, and the finalizer of the PersistentVolume cannot be removed: %v",
+			err),
+	}
 }

@@ -10,14 +10,17 @@ import (
 )
 
 var (
-	// ErrVolumeInUse means that the volume belongs to another PersistentVolume, or is about to be deleted with it. The driver returned it again,
-	// for instance because two claims have the same volume name. It is not deleted and gets no second PersistentVolume.
+	// ErrVolumeInUse means that CreateVolume returned a volume that belongs to another
+	// PersistentVolume, or is about to be deleted with it. That can happen if two claims have the
+	// same volume name. The volume is not deleted, and gets no second PersistentVolume.
 	ErrVolumeInUse = errors.New("the driver returned a volume that is in use")
-	// ErrExtraVolume means that another process has created a volume for the claim. The volume of this process must be deleted.
+	// ErrExtraVolume means that another process has already created a volume for the claim, so the
+	// volume that this process created must be deleted.
 	ErrExtraVolume = errors.New("the PVC has another volume")
 )
 
-// Translator translates in-tree objects to CSI and back. It must be safe for concurrent use.
+// Translator translates the objects of in-tree volume plugins to CSI and back. It must be safe for
+// concurrent use.
 type Translator interface {
 	TranslateClass(inTree string, class *storagev1.StorageClass) (*storagev1.StorageClass, error)
 	TranslateToInTree(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error)
@@ -25,16 +28,20 @@ type Translator interface {
 	IsMigratable(pv *corev1.PersistentVolume) bool
 }
 
-// TranslateClass returns the CSI form of the class if it names the in-tree plugin, else the class. translator may be nil.
-func (s Settings) TranslateClass(class *storagev1.StorageClass, translator Translator) (*storagev1.StorageClass, error) {
+// TranslateClass returns the CSI form of a class that names the in-tree plugin. It returns the
+// class unchanged if it names another provisioner, or if translator is nil.
+func (s Settings) TranslateClass(
+	class *storagev1.StorageClass, translator Translator,
+) (*storagev1.StorageClass, error) {
 	if translator == nil || class.Provisioner != s.InTree {
 		return class, nil
 	}
 	return translator.TranslateClass(class.Provisioner, class)
 }
 
-// HandleOf returns a function that returns the volume handle of a PersistentVolume, including in-tree ones if translator is not nil. The handle
-// is empty for volumes of other drivers, and if the translation fails. The function is safe for concurrent use.
+// HandleOf returns a function that finds the volume handle of a PersistentVolume, and is safe for
+// concurrent use. It also handles in-tree volumes if translator is not nil. The handle is empty for
+// the volumes of other drivers, and if the translation fails.
 func HandleOf(driver string, translator Translator) func(pv *corev1.PersistentVolume) string {
 	return func(pv *corev1.PersistentVolume) string {
 		if pv.Spec.CSI == nil && translator != nil && translator.IsMigratable(pv) {
@@ -44,6 +51,7 @@ func HandleOf(driver string, translator Translator) func(pv *corev1.PersistentVo
 			}
 			pv = asCSI
 		}
+
 		if pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver {
 			return ""
 		}
@@ -51,7 +59,7 @@ func HandleOf(driver string, translator Translator) func(pv *corev1.PersistentVo
 	}
 }
 
-// CSIHandle returns the volume handle in the CSI source, empty for an in-tree PersistentVolume.
+// CSIHandle returns the volume handle in the CSI source, or "" for an in-tree PersistentVolume.
 func CSIHandle(pv *corev1.PersistentVolume) string {
 	if pv.Spec.CSI == nil {
 		return ""
@@ -59,8 +67,8 @@ func CSIHandle(pv *corev1.PersistentVolume) string {
 	return pv.Spec.CSI.VolumeHandle
 }
 
-// IsVolumeOf reports whether this driver created the volume of the PersistentVolume for the claim. An empty handle matches every volume, and so
-// does an in-tree PersistentVolume. translator may be nil.
+// IsVolumeOf reports whether pv has the volume that this driver created for the claim. The handle
+// is not compared if it is empty, or if pv is an in-tree PersistentVolume. translator may be nil.
 func (s Settings) IsVolumeOf(pv *corev1.PersistentVolume, claim types.UID, handle string, translator Translator) bool {
 	if pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim {
 		return false

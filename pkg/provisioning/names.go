@@ -9,8 +9,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// ClaimVolumeName returns the name of a new volume, and of its PersistentVolume, for the claim. The outcome of an error
-// is Failed.
+// ClaimVolumeName returns the name for a new volume of the claim, which is also the name of its
+// PersistentVolume. It uses --volume-name-template if that is set. An error has the outcome Failed.
 func (s Settings) ClaimVolumeName(claim *corev1.PersistentVolumeClaim) (string, error) {
 	if s.VolumeNameTemplate.Text != "" {
 		return s.VolumeNameTemplate.Name(claim)
@@ -18,20 +18,23 @@ func (s Settings) ClaimVolumeName(claim *corev1.PersistentVolumeClaim) (string, 
 	return s.VolumeName(claim.UID)
 }
 
-// VolumeName is ClaimVolumeName without a template. Whatever name the volume of the claim with this UID has, this is the
-// name of the lock that is held while it is created.
+// VolumeName returns the name that a claim's volume gets from the prefix and the claim's UID. Even
+// if a template gives the volume another name, this is the name of the lock that is held while the
+// volume is created.
 func (s Settings) VolumeName(claimUID types.UID) (string, error) {
 	return volume.Name(s.VolumeNamePrefix, s.VolumeNameUUIDLength, claimUID)
 }
 
-// LockNames returns the locks that exclude the creation of the volume of pv: that of its name, and those of the claim
-// that it was made for and of the one that it refers to now.
+// LockNames returns the names of the locks to hold so that the volume of pv isn't being created at
+// the same time. They are the name of pv itself, the lock of the claim that pv was created for, and
+// the lock of the claim that it refers to now.
 func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	names := []string{pv.Name}
 	uids := []types.UID{volume.UIDIn(pv.Name)}
 	if ref := pv.Spec.ClaimRef; ref != nil {
 		uids = append(uids, ref.UID)
 	}
+
 	for _, uid := range uids {
 		if name, err := s.VolumeName(uid); err == nil && !slices.Contains(names, name) {
 			names = append(names, name)
@@ -40,7 +43,8 @@ func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	return names
 }
 
-// NamedForItsClaim reports whether pv has the name that these flags, or earlier ones, give the volume of its claim.
+// NamedForItsClaim reports whether pv is named for the claim in its claimRef, according to either
+// the current naming flags or other values that they may have had earlier.
 func (s Settings) NamedForItsClaim(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.ClaimRef != nil && s.isNamedFor(pv.Name, pv.Spec.ClaimRef)
 }
@@ -49,12 +53,14 @@ func (s Settings) isNamedFor(pvName string, claim *corev1.ObjectReference) bool 
 	return volume.NamedAfter(pvName, claim.UID) || s.hasCurrentName(pvName, claim)
 }
 
-// HasEarlierName reports whether pv was named for its claim by other flags than these.
+// HasEarlierName reports whether pv is named for the claim in its claimRef, but has a different
+// name than the current flags would give it.
 func (s Settings) HasEarlierName(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && !s.hasCurrentName(pv.Name, ref) && volume.NamedAfter(pv.Name, ref.UID)
 }
 
+// hasCurrentName reports whether the current flags produce pvName for the referenced claim.
 func (s Settings) hasCurrentName(pvName string, ref *corev1.ObjectReference) bool {
 	var claim corev1.PersistentVolumeClaim
 	claim.Namespace = ref.Namespace

@@ -10,42 +10,47 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Need is the result for a claim without an operation.
+// Need says whether a volume must be created for a PersistentVolumeClaim.
 type Need int
 
 const (
-	// NoVolume: the claim needs no volume until it changes.
+	// NoVolume means that the claim needs no volume until it changes.
 	NoVolume Need = iota
-	// NoVolumeFailed is NoVolume, and counts as a failed attempt in the metrics of external-provisioner.
+	// NoVolumeFailed is like NoVolume, but counts as a failed attempt in the metrics that
+	// external-provisioner also has.
 	NoVolumeFailed
-	// MissingClass: the StorageClass of the claim does not exist.
+	// MissingClass means that the claim's StorageClass does not exist.
 	MissingClass
-	// NewVolume: the claim needs a volume now.
+	// NewVolume means that the claim needs a volume now.
 	NewVolume
 )
 
-// Candidate is a claim without an operation.
+// Candidate is a claim that may need a volume, and for which no CreateVolume operation is in
+// progress.
 type Candidate struct {
 	Claim *corev1.PersistentVolumeClaim
-	// Class is the StorageClass of the claim; nil if it does not exist.
+	// Class is the claim's StorageClass, or nil if it does not exist.
 	Class *storagev1.StorageClass
-	// ExistingPV is the PersistentVolume with the name of the claim's volume, or with one that earlier flags gave it; nil for none.
+	// ExistingPV is the PersistentVolume that has the name of the claim's volume, under the current
+	// flags or earlier ones. It is nil if there is none.
 	ExistingPV *corev1.PersistentVolume
 }
 
-// needCheck is a condition for a new volume.
+// needCheck is a condition that must hold before a volume is created.
 type needCheck struct {
 	Check
 	holds func(s Settings, c Candidate) bool
-	// otherwise and ignored are the result if the condition does not hold.
+	// otherwise is the result if the condition does not hold. It defaults to NoVolume.
 	otherwise Need
-	ignored   IgnoreReason
+	// ignored is the reason with which the claim is then counted as ignored, if it is counted.
+	ignored IgnoreReason
 	// cause returns why the condition does not hold.
 	cause func(s Settings, c Candidate) string
 }
 
-// needChecks has the conditions in their order. Each relies on those before it. A claim that fails
-// with NoVolume gets no event and no retry. CONTRIBUTING.md says how to add one, and what bypasses them.
+// needChecks lists the conditions in order, and each relies on those before it. A claim that fails
+// with NoVolume gets no event and no retry. CONTRIBUTING.md says how to add a condition, and what
+// bypasses them.
 var needChecks = []needCheck{
 	{
 		Check: Check{"ClaimUnbound", "the PVC is not bound"},
@@ -76,43 +81,52 @@ var needChecks = []needCheck{
 		Check: Check{"NodeSelected", "a node is selected if the StorageClass waits for the first consumer"},
 		holds: func(_ Settings, c Candidate) bool { return !c.waitsForNode() },
 		cause: func(_ Settings, c Candidate) string {
-			return fmt.Sprintf("StorageClass %q waits for the first pod that uses the PVC, and the scheduler has selected no node", c.Class.Name)
+			return fmt.Sprintf(
+				"StorageClass %q waits for the first pod that uses the PVC, and the scheduler has selected no node",
+				c.Class.Name)
 		},
 	},
 	{
 		Check: Check{"NoPersistentVolume", "the PVC has no PersistentVolume yet"},
 		holds: func(_ Settings, c Candidate) bool {
-			return c.ExistingPV == nil || c.ExistingPV.Spec.ClaimRef == nil || c.ExistingPV.Spec.ClaimRef.UID != c.Claim.UID
+			return c.ExistingPV == nil || c.ExistingPV.Spec.ClaimRef == nil ||
+				c.ExistingPV.Spec.ClaimRef.UID != c.Claim.UID
 		},
-		otherwise: NoVolumeFailed, ignored: IgnoredBinding,
+		otherwise: NoVolumeFailed,
+		ignored:   IgnoredBinding,
 		cause: func(_ Settings, c Candidate) string {
-			return fmt.Sprintf("PersistentVolume %s exists (phase %s) and waits to be bound by kube-controller-manager", c.ExistingPV.Name, c.ExistingPV.Status.Phase)
+			return fmt.Sprintf("PersistentVolume %s exists (phase %s) and waits to be bound by kube-controller-manager",
+				c.ExistingPV.Name, c.ExistingPV.Status.Phase)
 		},
 	},
 	{
 		Check:     Check{"StorageClassMatches", "the StorageClass names this driver"},
 		holds:     func(s Settings, c Candidate) bool { return s.Serves(c.Class.Provisioner) },
-		otherwise: NoVolumeFailed, ignored: IgnoredClass,
+		otherwise: NoVolumeFailed,
+		ignored:   IgnoredClass,
 		cause: func(s Settings, c Candidate) string {
-			return fmt.Sprintf("StorageClass %q names provisioner %q, not driver %q", c.Class.Name, c.Class.Provisioner, s.Driver)
+			return fmt.Sprintf("StorageClass %q names provisioner %q, not driver %q",
+				c.Class.Name, c.Class.Provisioner, s.Driver)
 		},
 	},
 }
 
-// NeedChecks returns the checks of Need in their order.
+// NeedChecks returns the checks of Settings.Need in order.
 func NeedChecks() []Check { return checksOf(needChecks, func(c needCheck) Check { return c.Check }) }
 
 // NeedResult is the result of Settings.Need.
 type NeedResult struct {
 	Need Need
-	// Passed is the number of NeedChecks that passed before the first that failed, and Cause why that one failed; empty for none.
+	// Passed is the number of NeedChecks that passed before the first failure.
 	Passed int
-	Cause  string
-	// Ignored is the reason for the metric of ignored claims; empty if the claim is not counted.
+	// Cause says why that check failed. It is empty if all checks passed.
+	Cause string
+	// Ignored is the reason for the metric of ignored claims. It is empty if the claim is not
+	// counted there.
 	Ignored IgnoreReason
 }
 
-// Need reports whether the claim needs a volume now.
+// Need determines whether the claim needs a volume now and, if it doesn't, why not.
 func (s Settings) Need(c Candidate) NeedResult {
 	for i := range needChecks {
 		if check := &needChecks[i]; !check.holds(s, c) {
@@ -138,19 +152,25 @@ func missingClass(_ Settings, c Candidate) string {
 	return "the PVC names no StorageClass"
 }
 
+// otherProvisioner explains why a claim does not name this driver as its provisioner.
 func otherProvisioner(s Settings, c Candidate) string {
 	provisioner := volume.Provisioner(c.Claim)
 	switch to := c.Claim.Annotations[wellknown.AnnMigratedTo]; {
 	case provisioner == "" && c.Class != nil && c.waitsForNode():
-		return fmt.Sprintf("StorageClass %q waits for the first pod that uses the PVC: kube-controller-manager sets the provisioner when the scheduler has selected a node", c.Class.Name)
+		return fmt.Sprintf(
+			"StorageClass %q waits for the first pod that uses the PVC: kube-controller-manager sets the provisioner when the scheduler has selected a node",
+			c.Class.Name)
 	case provisioner == "" && c.Class == nil:
 		return missingClass(s, c) + ", so kube-controller-manager has not set the provisioner"
 	case provisioner == "":
-		return "kube-controller-manager has not set the provisioner (annotation " + wellknown.AnnStorageProvisioner + ")"
+		return "kube-controller-manager has not set the provisioner (annotation " +
+			wellknown.AnnStorageProvisioner + ")"
 	case to != "" && to != s.Driver:
 		return fmt.Sprintf("provisioner %q was migrated to driver %q, not to %q", provisioner, to, s.Driver)
 	case provisioner == s.InTree:
-		return fmt.Sprintf("the provisioner is the in-tree plugin %q, and the PVC was not migrated to driver %q (annotation %s)", provisioner, s.Driver, wellknown.AnnMigratedTo)
+		return fmt.Sprintf(
+			"the provisioner is the in-tree plugin %q, and the PVC was not migrated to driver %q (annotation %s)",
+			provisioner, s.Driver, wellknown.AnnMigratedTo)
 	}
 	return fmt.Sprintf("the provisioner is %q, not driver %q", provisioner, s.Driver)
 }

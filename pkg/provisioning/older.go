@@ -11,7 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// generatedDigits is the number of digits from which a handle is assumed to contain a generated ID.
+// generatedDigits is the minimum number of digits that suggests that a volume handle contains a
+// generated ID.
 const generatedDigits = 3
 
 // MayBeOlder reports whether the volume with this handle may have existed before the request,
@@ -24,7 +25,8 @@ func MayBeOlder(request *csi.CreateVolumeRequest, handle string) bool {
 		return false
 	}
 
-	// A name can be composed of several parameters, so the words of each are blanked out.
+	// A handle can be composed of several parameters. Blank out the words that each parameter
+	// accounts for, and see whether the rest could be a generated ID.
 	words := lastWords(handle)
 	unexplained := slices.Clone(words)
 	for key, value := range request.GetParameters() {

@@ -16,16 +16,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// SourcePlace says where a data source is. The zero value means that it is not bound to a place, or that there is none.
+// SourcePlace says where in the cluster the data source of a clone or a restore is. The zero value
+// means that there is no data source, or that it is not tied to a node or a topology.
 type SourcePlace struct {
 	// Where is a phrase such as `on node "a"`.
 	Where string
-	// OutOfReach reports that the selected node is known not to reach the source.
+	// OutOfReach reports that the claim's selected node is known to have no access to the source.
 	OutOfReach bool
 }
 
-// SourcePlace returns where the data source is: within the node affinity of the PersistentVolume to clone, or on the node
-// that the content of the snapshot names.
+// SourcePlace returns where the data source is. For a clone, that is the node affinity of the
+// source's PersistentVolume. For a snapshot, it is the node in a label of the
+// VolumeSnapshotContent.
 func (f Facts) SourcePlace() SourcePlace {
 	if f.SourcePV != nil {
 		if where := topology.DescribeAffinity(f.SourcePV.Spec.NodeAffinity); where != "" {
@@ -34,37 +36,45 @@ func (f Facts) SourcePlace() SourcePlace {
 	}
 	if f.Content != nil {
 		if node := f.Content.Labels[wellknown.LabelSnapshotNode]; node != "" {
-			return SourcePlace{Where: fmt.Sprintf("on node %q", node), OutOfReach: f.SelectedNode != "" && f.SelectedNode != node}
+			return SourcePlace{
+				Where:      fmt.Sprintf("on node %q", node),
+				OutOfReach: f.SelectedNode != "" && f.SelectedNode != node,
+			}
 		}
 	}
 	return SourcePlace{}
 }
 
-// setSourcePlace never fails: some drivers can copy from one place to another.
+// setSourcePlace notes in the plan where the data source is. A source that is out of reach is not
+// an error, because some drivers can copy from one place to another.
 func setSourcePlace(f Facts, _ Settings, p *Plan) error {
 	p.SourcePlace = f.SourcePlace()
 	return nil
 }
 
-// SourceNote says where the data source is, and what to do if the selected node cannot reach it; empty if it is not
-// bound to a place.
+// SourceNote returns a message that says where the data source is, and what to do if the selected
+// node cannot reach it. It returns "" if the source is not tied to a place.
 func (p *Plan) SourceNote() string {
 	if p.SourcePlace.Where == "" {
 		return ""
 	}
-	note := fmt.Sprintf("the data source %s %s/%s is %s", p.Source.KindName, p.Source.Namespace, p.Source.Name, p.SourcePlace.Where)
+
+	note := fmt.Sprintf("the data source %s %s/%s is %s",
+		p.Source.KindName, p.Source.Namespace, p.Source.Name, p.SourcePlace.Where)
 	if !p.SourcePlace.OutOfReach {
 		return note
 	}
-	return fmt.Sprintf("%s, which the selected node %q cannot reach: if the driver cannot copy that far, run the pod there, and remove the annotation %s from the PVC",
+	return fmt.Sprintf(
+		"%s, which the selected node %q cannot reach: if the driver cannot copy that far, run the pod there, and remove the annotation %s from the PVC",
 		note, p.SelectedNode, wellknown.AnnSelectedNode)
 }
 
-// WithSourceNote returns the error of the driver, with SourceNote if the selected node cannot reach the data source.
-// It also says if the error may be due to a clone that is smaller than its source.
+// WithSourceNote adds advice to an error from the driver if the data source may be the cause:
+// either the clone is smaller than its source, or the selected node cannot reach the source.
 func (p *Plan) WithSourceNote(err error) error {
 	if p.mayBeTooSmall(err) {
-		err = fmt.Errorf("%w; if the driver cannot make a clone that is smaller than its source, %s", err, hint.RecreateWith(p.SourceBytes))
+		err = fmt.Errorf("%w; if the driver cannot make a clone that is smaller than its source, %s",
+			err, hint.RecreateWith(p.SourceBytes))
 	}
 	if !p.SourcePlace.OutOfReach {
 		return err
@@ -72,23 +82,33 @@ func (p *Plan) WithSourceNote(err error) error {
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
 }
 
+// aboutSize matches error messages that mention the size of a volume.
 var aboutSize = regexp.MustCompile(`(?i)\b(size|capacity|smaller)\b`)
 
-// mayBeTooSmall reports whether the driver may have refused a clone because it had rounded up its source.
+// mayBeTooSmall reports whether the driver may have refused a clone for being smaller than its
+// source. That can happen if the driver rounded up the size of the source when creating it.
 func (p *Plan) mayBeTooSmall(err error) bool {
 	if err == nil || p.Request.GetCapacityRange().GetRequiredBytes() >= p.SourceBytes {
 		return false
 	}
+
 	code := outcome.Code(err)
 	isInvalidSize := code == codes.InvalidArgument && aboutSize.MatchString(err.Error())
-	return code == codes.OutOfRange || isInvalidSize || strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
+	return code == codes.OutOfRange || isInvalidSize ||
+		strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
 }
 
-// EventWaitsForSourceNode is for a claim that the node of its data source has not taken, in node deployment. Its
-// source component and its message are the same on all nodes, so that they share one event.
+// EventWaitsForSourceNode returns the event for a claim that is waiting for the sidecar on the node
+// of its data source to take it, with --node-deployment. The source component and the message are
+// the same on all nodes, so that they share one event.
 func EventWaitsForSourceNode(place SourcePlace, limit time.Duration) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "WaitForSourceNode", FromProvisioner: true, Message: fmt.Sprintf(
-		"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, "+
-			"and give the PVC back if they fail",
-		place.Where, limit)}
+	return Event{
+		Type:            corev1.EventTypeNormal,
+		Reason:          "WaitForSourceNode",
+		FromProvisioner: true,
+		Message: fmt.Sprintf(
+			"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, "+
+				"and give the PVC back if they fail",
+			place.Where, limit),
+	}
 }

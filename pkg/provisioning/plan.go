@@ -14,53 +14,68 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Plan has the CreateVolume request for a claim, and what is stored in its PersistentVolume. It has no contents of
-// secrets, and never changes.
+// Plan holds the CreateVolume request for a PersistentVolumeClaim, and the values for its future
+// PersistentVolume. It contains no Secret values. A plan and the objects that it points to are
+// read-only.
 type Plan struct {
-	// Claim is the claim that the volume is for. Read-only.
+	// Claim is the claim that the volume is for.
 	Claim *corev1.PersistentVolumeClaim
-	// Class is the StorageClass of the claim, not translated. Read-only.
+	// Class is the claim's StorageClass, before any translation from an in-tree plugin to CSI.
 	Class *storagev1.StorageClass
-	// ClassDigest is a hash of the content of Class; empty in the record of an earlier release.
+	// ClassDigest is a hash of the content of Class. It is empty if an earlier release recorded the
+	// plan.
 	ClassDigest string
-	// Request is the CreateVolume request without secrets. Its name is also that of the PersistentVolume.
+	// Request is the CreateVolume request without secrets. Its name is also the name of the
+	// PersistentVolume.
 	Request *csi.CreateVolumeRequest
-	// Secrets are references. The provisioner secret is read before each call.
+	// Secrets refers to the Secrets that the class names. The provisioner Secret is read before
+	// each call.
 	Secrets volume.SecretRefs
-	// Source is the data source; zero for none. It gets a finalizer before the call. SourceUID is its UID.
-	Source    source.Reference
+
+	// Source is the claim's data source, or zero if it has none. The source gets a finalizer before
+	// the call.
+	Source source.Reference
+	// SourceUID is the UID of the data source.
 	SourceUID types.UID
-	// SourcePlace says where the data source is. It is not recorded.
+	// SourcePlace says where the data source is. It is not included when the plan is recorded in a
+	// Lease.
 	SourcePlace SourcePlace
-	// SourceBytes is the capacity of the volume to clone, or zero. It is not recorded.
+	// SourceBytes is the capacity of the volume to clone, or zero. It is not recorded either.
 	SourceBytes int64
-	// FSType and VACName are those of the PersistentVolume; empty for none.
-	FSType, VACName string
-	// Labels and Annotations are copied to the PersistentVolume: those of the claim, and the delete delay of the class.
-	// They are nil for none.
-	Labels, Annotations map[string]string
-	// SelectedNode is the selected node of the claim; empty for none.
+
+	// FSType is the file system type of the PersistentVolume, if any.
+	FSType string
+	// VACName is the name of the VolumeAttributesClass, if any.
+	VACName string
+	// Labels are the labels that the PersistentVolume gets from the claim, if any.
+	Labels map[string]string
+	// Annotations are the annotations that the PersistentVolume gets from the claim, and those for
+	// the delete delay of its class, if any.
+	Annotations map[string]string
+	// SelectedNode is the node that was selected for the claim, if any.
 	SelectedNode string
-	// Reschedulable reports that the scheduler can select another node if the capacity is exhausted.
+	// Reschedulable reports that the scheduler can select another node if this one has no capacity.
 	Reschedulable bool
 	// Translated reports that the PersistentVolume is translated to its in-tree form.
 	Translated bool
-	// TopologyReduced reports that the request has only the first preferred term of its topology requirement, because the
-	// whole requirement was too large to be recorded. It must be computed again before the request is sent.
+	// TopologyReduced reports that the request has only the first preferred term of its topology
+	// requirement, because the whole requirement was too large to be recorded. It must be computed
+	// again before the request is sent.
 	TopologyReduced bool
-	// Identity is the identity of the process that made the plan. It is a volume attribute of the PersistentVolume.
+	// Identity identifies the process that made the plan. It becomes a volume attribute of the
+	// PersistentVolume.
 	Identity string
 	// PublishReadonly makes a ReadOnlyMany PersistentVolume read-only.
 	PublishReadonly bool
-	// VAC is the VolumeAttributesClass; nil for none. Read-only.
+	// VAC is the VolumeAttributesClass, if any.
 	VAC *storagev1.VolumeAttributesClass
 }
 
 // VolumeName returns the name of the volume and of the PersistentVolume.
 func (p *Plan) VolumeName() string { return p.Request.GetName() }
 
-// FirstTopology returns the most preferred topology of the request, which is that of the selected node if there is one;
-// nil for none.
+// FirstTopology returns the most preferred topology of the request, or nil if the request has none.
+// If a node is selected, it is the topology of that node.
 func (p *Plan) FirstTopology() map[string]string {
 	requirement := p.Request.GetAccessibilityRequirements()
 	for _, terms := range [][]*csi.Topology{requirement.GetPreferred(), requirement.GetRequisite()} {
@@ -89,9 +104,9 @@ func RequestWith(
 
 // Check is a condition for the creation or deletion of a volume.
 type Check struct {
-	// Type identifies the condition, in CamelCase. It is API.
+	// Type identifies the condition in CamelCase. Its values are part of the API.
 	Type string
-	// Statement is the condition as text.
+	// Statement describes the condition for users.
 	Statement string
 }
 
@@ -103,62 +118,75 @@ func checksOf[T any](table []T, check func(T) Check) []Check {
 	return checks
 }
 
-// Facts are the objects that the plan for a claim depends on. They are read-only. The field of an object is nil if it
-// does not exist or could not be read; the error of the request has its own field.
+// Facts are the objects that the plan for a claim depends on. They are read-only. An object is nil
+// if it does not exist or could not be read, and a separate field then holds any error.
 type Facts struct {
 	// Claim is the claim in the cache, or its last known version if it is deleted.
 	Claim *corev1.PersistentVolumeClaim
-	// Class is the StorageClass of the claim. Translated is the same, or its CSI form if it names the in-tree plugin; nil
-	// after TranslateErr.
-	Class, Translated *storagev1.StorageClass
-	TranslateErr      error
-	// SelectedNode is empty for none.
+	// Class is the claim's StorageClass.
+	Class *storagev1.StorageClass
+	// Translated is the CSI form of Class if that names the in-tree plugin, and is otherwise Class
+	// itself. It is nil if TranslateErr is set.
+	Translated   *storagev1.StorageClass
+	TranslateErr error
+	// SelectedNode is the node that was selected for the claim, if any.
 	SelectedNode string
-	// Source is the data source; zero for none. SourceErr means that the claim's reference to it is invalid.
-	Source    source.Reference
+
+	// Source is the claim's data source, or zero if it has none.
+	Source source.Reference
+	// SourceErr is set if the claim's reference to its data source is invalid.
 	SourceErr error
 	// Granted reports that a ReferenceGrant allows the use of Source, or that none is needed.
-	Granted  bool
+	Granted bool
+	// GrantErr is the error from reading the ReferenceGrants.
 	GrantErr error
-	// Snapshot and Content are set for a snapshot source, SourceClaim and SourcePV, in its CSI form, for a clone.
-	// ContentErr is the first error of their requests.
-	Snapshot    *snapv1.VolumeSnapshot
-	Content     *snapv1.VolumeSnapshotContent
+	// Snapshot and Content are set if the data source is a VolumeSnapshot.
+	Snapshot *snapv1.VolumeSnapshot
+	Content  *snapv1.VolumeSnapshotContent
+	// SourceClaim and SourcePV are set if the data source is a claim. SourcePV is in its CSI form.
 	SourceClaim *corev1.PersistentVolumeClaim
 	SourcePV    *corev1.PersistentVolume
-	ContentErr  error
+	// ContentErr is the first error from reading these four objects.
+	ContentErr error
 	// SourceOutOfReach reports that SelectedNode is known not to satisfy the node affinity of SourcePV.
 	SourceOutOfReach bool
-	// VACEnabled reports that the feature gate VolumeAttributesClass is enabled. VAC is the claim's VolumeAttributesClass.
+
+	// VACEnabled reports that the feature gate VolumeAttributesClass is enabled.
 	VACEnabled bool
-	VAC        *storagev1.VolumeAttributesClass
-	VACErr     error
-	// Requirement is the topology requirement; nil for none.
+	// VAC is the claim's VolumeAttributesClass, if any.
+	VAC    *storagev1.VolumeAttributesClass
+	VACErr error
+
+	// Requirement is the topology requirement for the request, if any.
 	Requirement    *csi.TopologyRequirement
 	RequirementErr error
-	// ExistingPV is the PersistentVolume with the name of the claim's volume, or with one that earlier flags gave it. It
-	// may be for another claim.
+
+	// ExistingPV is the PersistentVolume that has the name of the claim's volume, under the current
+	// flags or earlier ones. It may belong to another claim.
 	ExistingPV *corev1.PersistentVolume
 	// Outstanding reports that an earlier CreateVolume call for this claim may still be running.
 	Outstanding bool
 }
 
-// Unread reports whether an object could not be read, so that a later plan may differ. An object that does not exist
-// counts as read, and so does one of a kind that the API server does not serve.
+// Unread reports whether an object could not be read, so that a later plan may differ. An object
+// that does not exist counts as read, and so does one whose kind the API server does not serve.
 func (f Facts) Unread() bool {
 	content := f.ContentErr != nil && !errors.Is(f.ContentErr, source.ErrSnapshotsNotServed)
 	return f.GrantErr != nil || content || (f.VACErr != nil && !apierrors.IsNotFound(f.VACErr))
 }
 
-// planCheck is a condition for a plan. apply returns an error if it does not hold, and else sets fields of the plan.
+// planCheck is one step in building a plan.
 type planCheck struct {
 	Check
+	// reason classifies the errors of apply for metrics.
 	reason FailureReason
-	apply  func(f Facts, s Settings, p *Plan) error
+	// apply returns an error if the condition does not hold. Otherwise it fills in its part of the
+	// plan.
+	apply func(f Facts, s Settings, p *Plan) error
 }
 
-// planChecks are in the order of external-provisioner, which determines the error that users see if several checks
-// fail.
+// planChecks are in the same order as in external-provisioner. The order determines which error
+// users see if several checks fail.
 var planChecks = []planCheck{
 	{Check{"DataSourceAllowed", "the data source, if any, can be used"}, ReasonSource, checkSourceAllowed},
 	{Check{"StorageClassTranslated", "the StorageClass can be translated to CSI if it names the in-tree plugin"},
@@ -182,50 +210,59 @@ var planChecks = []planCheck{
 		setAttributesClass},
 }
 
-// PlanChecks returns the checks of MakePlan in their order.
+// PlanChecks returns the checks of MakePlan in order.
 func PlanChecks() []Check { return checksOf(planChecks, func(c planCheck) Check { return c.Check }) }
 
-// MakePlan returns the plan for a claim, and how many of the PlanChecks passed before the first error. Equal facts and
-// settings give equal plans.
+// MakePlan returns the plan for a claim, and how many of the PlanChecks passed before the first
+// error. Equal facts and settings give equal plans.
 //
-// The plan is nil after an error. The outcome of the error is Failed if an object or a setting must change, Reschedule
-// if the selected node does not exist, NotOurs if a populator creates the volume, and Unchanged if a later attempt may
-// succeed.
-func MakePlan(f Facts, s Settings) (plan *Plan, passed int, err error) {
-	return makePlan(f, s, "")
+// The plan is nil after an error. The outcome of the error is Failed if an object or a setting must
+// change, Reschedule if the selected node does not exist, NotOurs if a populator creates the
+// volume, and Unchanged if a later attempt may succeed.
+func MakePlan(facts Facts, settings Settings) (plan *Plan, passed int, err error) {
+	return makePlan(facts, settings, "")
 }
 
-// makePlan is MakePlan for a volume that has a name already, unless that is empty.
-func makePlan(f Facts, s Settings, name string) (plan *Plan, passed int, err error) {
-	p := newPlan(f, s)
+// makePlan is like MakePlan, but gives the volume this name unless it is empty.
+func makePlan(facts Facts, settings Settings, name string) (plan *Plan, passed int, err error) {
+	p := newPlan(facts, settings)
 	p.Request.Name = name
 	for i := range planChecks {
-		if err := planChecks[i].apply(f, s, p); err != nil {
+		if err := planChecks[i].apply(facts, settings, p); err != nil {
 			return nil, i, WithReason(planChecks[i].reason, err)
 		}
 	}
 	return p, len(planChecks), nil
 }
 
-func newPlan(f Facts, s Settings) *Plan {
+func newPlan(facts Facts, settings Settings) *Plan {
 	return &Plan{
-		Claim: f.Claim, Class: f.Class, Source: f.Source, SelectedNode: f.SelectedNode, Request: &csi.CreateVolumeRequest{},
-		Identity: s.Identity, PublishReadonly: s.PublishReadonly, ClassDigest: classDigest(f.Class),
+		Claim:           facts.Claim,
+		Class:           facts.Class,
+		Source:          facts.Source,
+		SelectedNode:    facts.SelectedNode,
+		Request:         &csi.CreateVolumeRequest{},
+		Identity:        settings.Identity,
+		PublishReadonly: settings.PublishReadonly,
+		ClassDigest:     classDigest(facts.Class),
 	}
 }
 
-// CapacityRequest returns the fields of the CreateVolume request that GetCapacity needs. As for CSIStorageCapacity, the
-// parameters have no annotations and labels of the claim. If the data source cannot be used, the size is that of the
-// claim.
-func CapacityRequest(f Facts, s Settings) (*csi.CreateVolumeRequest, error) {
-	p := newPlan(f, s)
-	for _, apply := range []func(Facts, Settings, *Plan) error{checkTranslation, setName, setVolumeCapabilities, setSize, setTopology, setParameters} {
-		if err := apply(f, s, p); err != nil {
+// CapacityRequest returns the fields of the CreateVolume request that GetCapacity needs. As for
+// CSIStorageCapacity objects, the parameters don't include the claim's annotations and labels.
+func CapacityRequest(facts Facts, settings Settings) (*csi.CreateVolumeRequest, error) {
+	plan := newPlan(facts, settings)
+	for _, apply := range []func(Facts, Settings, *Plan) error{
+		checkTranslation, setName, setVolumeCapabilities, setSize, setTopology, setParameters,
+	} {
+		if err := apply(facts, settings, plan); err != nil {
 			return nil, err
 		}
 	}
-	if s.GrowToSourceSize {
-		_ = setContentSource(f, s, p)
+
+	if settings.GrowToSourceSize {
+		// If the data source cannot be used, the size stays as the claim requests it.
+		_ = setContentSource(facts, settings, plan)
 	}
-	return p.Request, nil
+	return plan.Request, nil
 }

@@ -18,26 +18,34 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// errTooSmall is the only fault of a volume that has a rule of its own; see Plan.MayBeImported.
+// errTooSmall marks a volume that the driver created with less than the requested capacity. Unlike
+// other defects, that needs special handling (see Plan.MayBeImported).
 var errTooSmall = errors.New("less than requested capacity")
 
-// NewPV returns the PersistentVolume for the driver's response to the request of the plan. translator is only used for a translated plan.
+// NewPV builds the PersistentVolume from the driver's response to the plan's CreateVolume request.
+// translator is used only if the plan is for an in-tree StorageClass.
 //
-// An error means that the volume cannot be used. unusable is its handle, and the volume must be deleted unless it may hold older data. If the
-// response has no handle, it is empty and the outcome of the error is Background.
-func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator Translator) (pv *corev1.PersistentVolume, unusable string, err error) {
+// An error means that the volume cannot be used. unusable is then its handle, and the caller must
+// delete the volume unless it may hold older data. If the response has no handle, unusable is
+// empty, and the error has the outcome Background, because a volume may exist nevertheless.
+func (s Settings) NewPV(
+	plan *Plan, resp *csi.CreateVolumeResponse, translator Translator,
+) (pv *corev1.PersistentVolume, unusable string, err error) {
 	vol := resp.GetVolume()
 	if err := checkVolume(plan.Request, vol); err != nil {
 		if vol.GetVolumeId() == "" {
 			return nil, "", outcome.With(outcome.Background, err)
 		}
-		// Such a volume is often left by a copy that failed halfway. Once it is deleted, the same request can succeed.
+		// Such a volume is often left by a copy that failed halfway. Once it is deleted, the same
+		// request can succeed.
 		return nil, vol.GetVolumeId(), outcome.With(outcome.Failed, err)
 	}
+
 	pv = s.buildPV(plan, vol)
 	if !plan.Translated {
 		return pv, "", nil
 	}
+
 	inTree, err := translator.TranslateToInTree(pv)
 	if err != nil {
 		err = fmt.Errorf("translate PersistentVolume %s to %s: %w", pv.Name, s.InTree, err)
@@ -46,29 +54,34 @@ func (s Settings) NewPV(plan *Plan, resp *csi.CreateVolumeResponse, translator T
 	return inTree, "", nil
 }
 
-// checkVolume returns an error if the volume in the driver's response does not fulfil the request. The capacity 0 means unknown. The type of
-// the content source is not compared, because some drivers return another one.
+// checkVolume returns an error if the volume in the driver's response does not satisfy the request.
+// A capacity of 0 means that it is unknown. The type of the content source is not compared, because
+// some drivers return a different one.
 func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 	id := vol.GetVolumeId()
 	size := vol.GetCapacityBytes()
 	required := req.GetCapacityRange().GetRequiredBytes()
+
 	switch {
 	case vol == nil:
 		return errors.New("driver returned no volume")
 	case id == "":
 		return errors.New("driver returned a volume with an empty id")
 	case size < 0:
-		return fmt.Errorf("driver returned volume %q with a negative capacity of %d bytes, requested %d", id, size, required)
+		return fmt.Errorf("driver returned volume %q with a negative capacity of %d bytes, requested %d",
+			id, size, required)
 	case size > 0 && size < required:
 		return fmt.Errorf("created volume capacity %d %w %d", size, errTooSmall, required)
 	case req.GetVolumeContentSource() != nil && vol.GetContentSource() == nil:
-		return fmt.Errorf("volume content source missing: driver returned volume %q without the requested content source", id)
+		return fmt.Errorf(
+			"volume content source missing: driver returned volume %q without the requested content source", id)
 	}
 	return nil
 }
 
-// MayBeImported reports whether a volume that NewPV has refused with err must be kept. A driver that imports an existing
-// volume returns it with the size that it has, and Retain asks that its data is never deleted.
+// MayBeImported reports whether a volume that NewPV has refused with err must be kept, because it
+// may be existing storage. A driver that imports a volume returns its actual size, which may be too
+// small, and the reclaim policy Retain asks that its data is never deleted.
 func (p *Plan) MayBeImported(err error) bool {
 	if !errors.Is(err, errTooSmall) {
 		return false
@@ -85,12 +98,17 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 	if size == 0 {
 		size = plan.Request.GetCapacityRange().GetRequiredBytes()
 	}
+
 	pv := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: plan.VolumeName(), Labels: maps.Clone(plan.Labels), Annotations: pvAnnotations(plan),
+			Name:        plan.VolumeName(),
+			Labels:      maps.Clone(plan.Labels),
+			Annotations: pvAnnotations(plan),
 		},
 		Spec: corev1.PersistentVolumeSpec{
-			Capacity:               corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)},
+			Capacity: corev1.ResourceList{
+				corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI),
+			},
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: s.csiSource(plan, vol)},
 			AccessModes:            claim.AccessModes,
 			ClaimRef: &corev1.ObjectReference{
@@ -106,6 +124,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 			VolumeMode:       claim.VolumeMode,
 		},
 	}
+
 	if s.Capabilities.Topology {
 		pv.Spec.NodeAffinity = topology.Affinity(vol.GetAccessibleTopology())
 	}
@@ -113,7 +132,8 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 		pv.Spec.PersistentVolumeReclaimPolicy = *plan.Class.ReclaimPolicy
 	}
 	if policy := plan.Class.ReclaimPolicy; policy == nil || *policy == corev1.PersistentVolumeReclaimDelete {
-		pv.Finalizers = []string{wellknown.FinalizerPV} // with another policy it would have to be removed again
+		// With any other reclaim policy, the finalizer would only have to be removed again.
+		pv.Finalizers = []string{wellknown.FinalizerPV}
 	}
 	if plan.VACName != "" {
 		pv.Spec.VolumeAttributesClassName = new(plan.VACName)
@@ -128,12 +148,15 @@ func pvAnnotations(plan *Plan) map[string]string {
 	if named := directory.Annotation(plan.Request.GetParameters()); named != "" {
 		annotations[wellknown.AnnDirectory] = named
 	}
-	var deletion corev1.SecretReference // empty annotations mean that there is no secret
+
+	// These annotations are set even without a Secret. Empty values record that there is none.
+	var deletion corev1.SecretReference
 	if plan.Secrets.Provisioner != nil {
 		deletion = *plan.Secrets.Provisioner
 	}
 	annotations[wellknown.AnnDeletionSecretName] = deletion.Name
 	annotations[wellknown.AnnDeletionSecretNamespace] = deletion.Namespace
+
 	if modify := plan.Secrets.ControllerModify; modify != nil {
 		annotations[wellknown.AnnModifySecretName] = modify.Name
 		annotations[wellknown.AnnModifySecretNamespace] = modify.Namespace
@@ -145,7 +168,9 @@ func (s Settings) csiSource(plan *Plan, vol *csi.Volume) *corev1.CSIPersistentVo
 	attributes := map[string]string{wellknown.AttributeIdentity: plan.Identity}
 	maps.Copy(attributes, vol.GetVolumeContext())
 	capabilities := plan.Request.GetVolumeCapabilities()
-	readOnly := len(capabilities) == 1 && capabilities[0].GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
+	readOnly := len(capabilities) == 1 &&
+		capabilities[0].GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
+
 	source := &corev1.CSIPersistentVolumeSource{
 		Driver:                     s.Driver,
 		VolumeHandle:               vol.GetVolumeId(),
@@ -163,21 +188,28 @@ func (s Settings) csiSource(plan *Plan, vol *csi.Volume) *corev1.CSIPersistentVo
 	return source
 }
 
-// erasedError says why a volume was unusable that has since been deleted.
+// erasedError wraps the reason why a volume was unusable, and shows that it has been deleted.
 type erasedError struct{ error }
 
 func (e erasedError) Unwrap() error { return e.error }
 
-// AfterCleanup returns the error of a CreateVolume call after the deletion of its unusable volume. unusable is the error of NewPV, and err that
-// of the deletion. The outcome is Failed if the volume is deleted or belongs to another PersistentVolume, else Background.
+// AfterCleanup returns the error for a CreateVolume call whose volume was unusable, after the
+// attempt to delete that volume. unusable is the error from NewPV, and err is the result of the
+// deletion.
+//
+// The outcome is Failed if the volume has been deleted or is kept on purpose. Otherwise it is
+// Background, so that the request is repeated.
 func AfterCleanup(volumeName string, unusable, err error) error {
 	switch {
 	case err == nil:
 		return erasedError{unusable}
 	case errors.Is(err, ErrUnattended):
-		return failed("%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w", unusable, err)
+		return failed(
+			"%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w",
+			unusable, err)
 	case errors.Is(err, ErrVolumeInUse):
 		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusable, err))
 	}
-	return outcome.With(outcome.Background, fmt.Errorf("%w; cleanup failed, volume %s is orphaned until it succeeds: %w", unusable, volumeName, err))
+	return outcome.With(outcome.Background,
+		fmt.Errorf("%w; cleanup failed, volume %s is orphaned until it succeeds: %w", unusable, volumeName, err))
 }

@@ -9,43 +9,50 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// FailureReason is why an attempt to provision a claim failed. The values are labels of metrics, and API.
+// FailureReason says why an attempt to provision a claim failed. The values are used as metric
+// labels, so they are part of the API.
 type FailureReason string
 
-// The reasons.
 const (
-	// ReasonClassMissing: the StorageClass does not exist, or has changed since the operation started.
+	// ReasonClassMissing means that the StorageClass does not exist, or no longer names the Secret
+	// that the request of an earlier process needs.
 	ReasonClassMissing FailureReason = "ClassMissing"
-	// ReasonRefused: the claim, the StorageClass and the driver do not match.
+	// ReasonRefused means that the claim, the StorageClass and the driver are incompatible.
 	ReasonRefused FailureReason = "Refused"
-	// ReasonSource: the data source does not exist, is not ready, needs a ReferenceGrant, or cannot get its finalizer.
+	// ReasonSource means that the data source does not exist, is not ready, needs a ReferenceGrant,
+	// or cannot get its finalizer.
 	ReasonSource FailureReason = "SourceNotReady"
-	// ReasonTopology: the accessibility requirements cannot be computed.
+	// ReasonTopology means that the accessibility requirements cannot be computed.
 	ReasonTopology FailureReason = "NoTopology"
-	// ReasonNodeGone: the selected node does not exist.
+	// ReasonNodeGone means that the selected node does not exist.
 	ReasonNodeGone FailureReason = "NodeGone"
-	// ReasonSecret: the provisioner secret cannot be used.
+	// ReasonSecret means that the provisioner Secret cannot be used.
 	ReasonSecret FailureReason = "SecretNotReady"
-	// ReasonAttributes: the VolumeAttributesClass cannot be used.
+	// ReasonAttributes means that the VolumeAttributesClass cannot be used.
 	ReasonAttributes FailureReason = "AttributesClassNotReady"
-	// ReasonNotRecorded: the operation cannot be recorded in a Lease before the call.
+	// ReasonNotRecorded means that the request cannot be recorded in a Lease before the call.
 	ReasonNotRecorded FailureReason = "NotRecorded"
-	// ReasonRebind: the claim may get the volume of an earlier claim of its name, and waits for a choice or a right.
+	// ReasonRebind means that the claim may get the volume of an earlier claim with the same name,
+	// and is waiting for somebody to pick a volume, for a permission, or for its node.
 	ReasonRebind FailureReason = "NotRebound"
-	// ReasonInvalid to ReasonDriver are errors of CreateVolume.
+
+	// ReasonInvalid and the next five reasons classify the errors of CreateVolume by their gRPC
+	// code, as listed in reasonOfCode.
 	ReasonInvalid     FailureReason = "InvalidRequest"
 	ReasonNoCapacity  FailureReason = "NoCapacity"
 	ReasonBusy        FailureReason = "Busy"
 	ReasonDeadline    FailureReason = "Deadline"
 	ReasonUnavailable FailureReason = "DriverUnavailable"
 	ReasonDriver      FailureReason = "DriverError"
-	// ReasonBadVolume: the driver returned a volume that cannot be used.
+
+	// ReasonBadVolume means that the driver returned a volume that cannot be used.
 	ReasonBadVolume FailureReason = "BadVolume"
-	// ReasonNotSaved: the volume exists, and the API server did not accept its PersistentVolume at the first attempt.
+	// ReasonNotSaved means that the volume exists, but the first attempt to save its
+	// PersistentVolume failed.
 	ReasonNotSaved FailureReason = "NotSaved"
 )
 
-// reasonOfCode has the reasons of gRPC codes. That of all others is ReasonDriver.
+// reasonOfCode maps gRPC codes to reasons. Any other code has ReasonDriver.
 var reasonOfCode = map[codes.Code]FailureReason{
 	codes.Canceled:          ReasonDeadline,
 	codes.DeadlineExceeded:  ReasonDeadline,
@@ -56,7 +63,7 @@ var reasonOfCode = map[codes.Code]FailureReason{
 	codes.Unavailable:       ReasonUnavailable,
 }
 
-// withReason is an error with a reason. It has the text, the outcome and the gRPC status of the error.
+// withReason attaches a reason to an error, and preserves its message, outcome and gRPC status.
 type withReason struct {
 	reason FailureReason
 	error
@@ -73,7 +80,7 @@ func WithReason(reason FailureReason, err error) error {
 	return &withReason{reason: reason, error: err}
 }
 
-// ReasonOf returns the reason of err, or else that of its gRPC code.
+// ReasonOf returns the reason that is attached to err, or else the reason for its gRPC code.
 func ReasonOf(err error) FailureReason {
 	if r, ok := errors.AsType[*withReason](err); ok {
 		return r.reason
@@ -81,13 +88,17 @@ func ReasonOf(err error) FailureReason {
 	return cmp.Or(reasonOfCode[outcome.Code(err)], ReasonDriver)
 }
 
-// IgnoreReason is why a claim of this driver needs no attempt. The values are labels of metrics, and API.
+// IgnoreReason says why no attempt is made for a claim that names this driver. The values are used
+// as metric labels, so they are part of the API.
 type IgnoreReason string
 
-// The reasons.
 const (
-	IgnoredBinding   IgnoreReason = "AboutToBind"
+	// IgnoredBinding means that the claim's PersistentVolume exists and is about to be bound.
+	IgnoredBinding IgnoreReason = "AboutToBind"
+	// IgnoredPopulator means that a volume populator creates the volume.
 	IgnoredPopulator IgnoreReason = "Populator"
-	IgnoredClass     IgnoreReason = "OtherProvisioner"
-	IgnoredNode      IgnoreReason = "OtherNode"
+	// IgnoredClass means that the StorageClass names another provisioner.
+	IgnoredClass IgnoreReason = "OtherProvisioner"
+	// IgnoredNode means that the claim belongs to another node, with --node-deployment.
+	IgnoredNode IgnoreReason = "OtherNode"
 )

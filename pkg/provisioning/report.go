@@ -9,35 +9,45 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
-// ReportReason is why an administrator should look for a volume. The values are labels of metrics, and API.
+// ReportReason says why an administrator is asked to look for a volume in the storage system. The
+// values are used as metric labels, so they are part of the API.
+//
+// Most reports are about an operation, which consists of all CreateVolume calls for one claim. An
+// operation is "orphaned" if its claim no longer needs the volume.
 type ReportReason string
 
-// The reasons.
 const (
-	// ReportReplaced: another request has replaced one whose call was cut off.
+	// ReportReplaced means that a request was replaced by a different one, after a call that got no
+	// response or whose PersistentVolume could not be saved.
 	ReportReplaced ReportReason = "replaced"
-	// ReportFailed: an orphaned operation has ended with a final error, or its volume can get no PersistentVolume.
+	// ReportFailed means that an orphaned operation has ended with a final error, or that its
+	// volume cannot get a PersistentVolume.
 	ReportFailed ReportReason = "failed"
-	// ReportExpired: an operation was orphaned or has waited for too long, its class has changed, or too many
-	// are orphaned.
+	// ReportExpired means that an operation was given up: it was orphaned or waiting for too long,
+	// its class has changed, or too many operations are orphaned.
 	ReportExpired ReportReason = "expired"
-	// ReportUnattended: the volume of an unattended operation is kept.
+	// ReportUnattended means that a volume is kept because another provisioner may have served its
+	// claim.
 	ReportUnattended ReportReason = "unattended"
-	// ReportUnrecorded: the process has stopped with an orphaned operation that no Lease has.
+	// ReportUnrecorded means that the process has stopped with an orphaned operation that is not
+	// recorded in a Lease.
 	ReportUnrecorded ReportReason = "unrecorded"
-	// ReportRetained: the PersistentVolume of an orphaned operation stays, because its class says Retain.
+	// ReportRetained means that the PersistentVolume of an orphaned operation stays, because its
+	// class has the reclaim policy Retain.
 	ReportRetained ReportReason = "retained"
-	// ReportShared: a volume is kept without a PersistentVolume, because it may have the directory or
-	// the data of another claim, or may be older than its request.
+	// ReportShared means that a volume is kept without a PersistentVolume, because it may have the
+	// directory or the data of another claim, or may be older than its request.
 	ReportShared ReportReason = "shared"
-	// ReportKept: a PersistentVolume without a claim is deleted and its volume is kept, or a volume that is too small
-	// is kept because its class says Retain.
+	// ReportKept means that a volume is kept although its PersistentVolume was deleted, or that a
+	// volume that is too small is kept because its class has the reclaim policy Retain.
 	ReportKept ReportReason = "kept"
-	// ReportNoSecret: DeleteVolume has succeeded without the volume's Secret. Some drivers then delete nothing.
+	// ReportNoSecret means that DeleteVolume has succeeded without the volume's Secret. Some
+	// drivers then delete nothing.
 	ReportNoSecret ReportReason = "no_secret"
 )
 
-// ErrUnattended is why an unattended operation does not delete a volume.
+// ErrUnattended explains why a volume is kept if its operation is unattended (see
+// Progress.Unattended).
 var ErrUnattended = errors.New("another provisioner may have served the PVC meanwhile, so the volume may hold data")
 
 // LookFor returns the report for an operation that ends although its volume may exist.
@@ -48,16 +58,23 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 		advice = adviceToKeep
 	}
 
-	return Report{Plan: plan, Reason: reasonFor(plan, reason), Event: Event{
-		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
-		Message: fmt.Sprintf(
-			"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
-			m.Driver, plan.VolumeName(), adviceFor(plan, advice), cause),
-	}}
+	return Report{
+		Plan:   plan,
+		Reason: reasonFor(plan, reason),
+		Event: Event{
+			Type:            corev1.EventTypeWarning,
+			Reason:          "ProvisioningFailed",
+			FromProvisioner: true,
+			Message: fmt.Sprintf(
+				"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
+				m.Driver, plan.VolumeName(), adviceFor(plan, advice), cause),
+		},
+	}
 }
 
-// reasonFor returns ReportShared if a later claim can get the storage of the plan under another handle.
-// For the usual reason, the runbook would have it deleted because no PersistentVolume seems to have it.
+// reasonFor returns ReportShared if a later claim can get the same storage under another handle,
+// and otherwise usual. The runbook for the usual reason would have the administrator delete that
+// storage, because no PersistentVolume seems to use it.
 func reasonFor(plan *Plan, usual ReportReason) ReportReason {
 	if ReusingParameter(plan.Request.GetParameters()) != "" {
 		return ReportShared
@@ -78,76 +95,112 @@ func adviceForRetained(plan *Plan, handle string) string {
 	return adviceFor(plan, adviceToDelete)
 }
 
-// adviceFor returns the advice on how to get rid of the volume of the plan, unless following it could erase the data of
-// other claims, such as their whole container.
+// adviceFor returns the usual advice on how to get rid of the plan's volume. If following it could
+// erase the data of other claims, such as a container that they share, it returns a warning
+// instead.
 func adviceFor(plan *Plan, usual string) string {
 	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
 		return "Look for it in the storage system, but note that its access point may belong to another cluster"
 	}
 	if shared := directory.OfRequest(plan.Request.GetParameters()); shared.Known {
-		return fmt.Sprintf("Look for it in the storage system, but note that other PVCs can have their data in its directory, %q", shared)
+		return fmt.Sprintf(
+			"Look for it in the storage system, but note that other PVCs can have their data in its directory, %q",
+			shared)
 	}
 	return usual
 }
 
 func (m Machine) reportReplaced(plan *Plan) Report {
-	return Report{Plan: plan, Reason: ReportReplaced, Event: Event{
-		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
-		Message: fmt.Sprintf(
-			"The request for volume %q has changed after a call that got no response or whose PersistentVolume was rejected. "+
-				"The volume may have the earlier parameters, "+
-				"or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
-			plan.VolumeName(), m.Driver),
-	}}
+	return Report{
+		Plan:   plan,
+		Reason: ReportReplaced,
+		Event: Event{
+			Type:            corev1.EventTypeWarning,
+			Reason:          "ProvisioningFailed",
+			Secondary:       true,
+			FromProvisioner: true,
+			Message: fmt.Sprintf(
+				"The request for volume %q has changed after a call that got no response or whose PersistentVolume was rejected. "+
+					"The volume may have the earlier parameters, "+
+					"or driver %s may have a second one without a PersistentVolume. Look for it in the storage system",
+				plan.VolumeName(), m.Driver),
+		},
+	}
 }
 
 func (m Machine) reportUnattended(plan *Plan, handle string) Report {
-	return Report{Plan: plan, Reason: ReportUnattended, Event: Event{
-		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
-		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its PVC meanwhile, "+
-				"so the volume may hold data. %s",
-			plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
-	}}
+	return Report{
+		Plan:   plan,
+		Reason: ReportUnattended,
+		Event: Event{
+			Type:            corev1.EventTypeWarning,
+			Reason:          "ProvisioningFailed",
+			FromProvisioner: true,
+			Message: fmt.Sprintf(
+				"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its PVC meanwhile, "+
+					"so the volume may hold data. %s",
+				plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
+		},
+	}
 }
 
 func (m Machine) reportRetained(plan *Plan, handle string) Report {
-	return Report{Plan: plan, Reason: ReportRetained, Event: Event{
-		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", FromProvisioner: true,
-		Message: fmt.Sprintf(
-			"PersistentVolume %s of driver %s was finished after its PVC no longer needed it. It stays, because its StorageClass specifies Retain. %s",
-			plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
-	}}
+	return Report{
+		Plan:   plan,
+		Reason: ReportRetained,
+		Event: Event{
+			Type:            corev1.EventTypeWarning,
+			Reason:          "ProvisioningFailed",
+			FromProvisioner: true,
+			Message: fmt.Sprintf(
+				"PersistentVolume %s of driver %s was finished after its PVC no longer needed it. It stays, because its StorageClass specifies Retain. %s",
+				plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
+		},
+	}
 }
 
 func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
-	return Report{Plan: plan, Reason: reasonFor(plan, ReportKept), Event: Event{
-		Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Secondary: true, FromProvisioner: true,
-		Message: fmt.Sprintf(
-			"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, "+
-				"because its StorageClass specifies Retain and it may be an imported one. %s: %v",
-			m.Driver, plan.VolumeName(),
-			adviceFor(plan, "Look for it in the storage system, and delete it only if nobody needs its data"), cause),
-	}}
+	return Report{
+		Plan:   plan,
+		Reason: reasonFor(plan, ReportKept),
+		Event: Event{
+			Type:            corev1.EventTypeWarning,
+			Reason:          "ProvisioningFailed",
+			Secondary:       true,
+			FromProvisioner: true,
+			Message: fmt.Sprintf(
+				"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, "+
+					"because its StorageClass specifies Retain and it may be an imported one. %s: %v",
+				m.Driver, plan.VolumeName(),
+				adviceFor(plan, "Look for it in the storage system, and delete it only if nobody needs its data"), cause),
+		},
+	}
 }
 
-// eventEarlierVolume is for AlreadyExists after a replaced request.
-func eventEarlierVolume(p Progress, err error) Event {
+// eventEarlierVolume returns the Warning for a changed request that got AlreadyExists, because the
+// driver has a volume from the earlier request. It says which change to undo.
+func eventEarlierVolume(progress Progress, err error) Event {
 	var changed, undo string
 	switch {
-	case p.ClassReplaced && p.TopologyReplaced:
+	case progress.ClassReplaced && progress.TopologyReplaced:
 		changed = "class and topology"
 		undo = "Restore the StorageClass or VolumeAttributesClass as it was and add a node in the earlier topology"
-	case p.ClassReplaced:
+	case progress.ClassReplaced:
 		changed = "class"
 		undo = "Restore the StorageClass or VolumeAttributesClass as it was"
-	case p.TopologyReplaced:
+	case progress.TopologyReplaced:
 		changed = "topology"
 		undo = "Schedule the PVC's pod on a node in the earlier topology"
 	default:
 		changed = "parameters"
 		undo = "Restore the StorageClass, the flags and the metadata of the PVC as they were"
 	}
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: fmt.Sprintf(
-		"The volume exists from an earlier request, before a change of its %s. %s, or recreate the PVC: %v", changed, undo, err)}
+
+	return Event{
+		Type:   corev1.EventTypeWarning,
+		Reason: "ProvisioningFailed",
+		Message: fmt.Sprintf(
+			"The volume exists from an earlier request, before a change of its %s. %s, or recreate the PVC: %v",
+			changed, undo, err),
+	}
 }

@@ -2,8 +2,9 @@ package provisioning
 
 import "github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 
-// ReusingParameter returns the parameter of a StorageClass or a request with which a driver is known to return data
-// that exists already, so that deleting the new volume can erase it. It is empty if there is none.
+// ReusingParameter returns the name of a parameter that is known to let a driver return existing
+// storage from CreateVolume, or "" if there is none. Deleting such a "new" volume can erase older
+// data. parameters are those of a StorageClass or of a request.
 func ReusingParameter(parameters map[string]string) string {
 	if directory.ReusesAccessPoint(parameters) {
 		return "reuseAccessPoint"

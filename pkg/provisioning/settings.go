@@ -10,48 +10,81 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Settings are the options and the driver's properties that apply to all claims. They never change.
+// Settings are the command-line options and the properties of the driver that apply to all claims.
+// They never change.
 type Settings struct {
-	// Driver is the name of the driver. InTree is that of the in-tree plugin that it replaces; empty for none.
-	Driver, InTree string
-	Capabilities   Capabilities
-	// Identity is the identity of this process. It is a volume attribute of each PersistentVolume.
+	// Driver is the name of the CSI driver.
+	Driver string
+	// InTree is the name of the in-tree plugin that the driver replaces, if any.
+	InTree       string
+	Capabilities Capabilities
+	// Identity identifies this process. It becomes a volume attribute of each PersistentVolume.
 	Identity string
-	// VolumeNamePrefix and VolumeNameUUIDLength form the names of volumes (--volume-name-prefix, --volume-name-uuid-length).
-	// volume.CheckNaming must accept them.
+
+	// VolumeNamePrefix and VolumeNameUUIDLength form the names of volumes (--volume-name-prefix,
+	// --volume-name-uuid-length). They must have passed volume.CheckNaming.
 	VolumeNamePrefix     string
 	VolumeNameUUIDLength int
-	// VolumeNameTemplate takes the place of the prefix if it has a text. Its Check must accept it.
+	// VolumeNameTemplate is used instead of the prefix if its Text is not empty. It must have
+	// passed its Check method.
 	VolumeNameTemplate volume.NameTemplate
-	// DefaultFSType is used if the StorageClass names no file system type (--default-fstype); empty for none.
+
+	// DefaultFSType is used if the StorageClass names no file system type (--default-fstype). It
+	// may be empty.
 	DefaultFSType string
-	// ExtraCreateMetadata adds the names of claim and PersistentVolume to the parameters (--extra-create-metadata).
+	// ExtraCreateMetadata adds the names of the claim and the PersistentVolume to the parameters
+	// (--extra-create-metadata).
 	ExtraCreateMetadata bool
-	// CreateMetadata selects the annotations and labels of the claim that the driver gets (--create-metadata-annotations,
-	// --create-metadata-labels), CopyToPV those that are copied to the PersistentVolume (--pv-copy-annotations, --pv-copy-labels).
-	CreateMetadata, CopyToPV volume.ClaimKeys
+	// CreateMetadata selects the claim's annotations and labels that are passed to the driver
+	// (--create-metadata-annotations, --create-metadata-labels).
+	CreateMetadata volume.ClaimKeys
+	// CopyToPV selects the claim's annotations and labels that are copied to the PersistentVolume
+	// (--pv-copy-annotations, --pv-copy-labels).
+	CopyToPV volume.ClaimKeys
 	// PublishReadonly makes ReadOnlyMany PersistentVolumes read-only (--controller-publish-readonly).
 	PublishReadonly bool
-	// PreventModeConversion refuses to restore a snapshot with another volume mode (--prevent-volume-mode-conversion).
+
+	// PreventModeConversion refuses to restore a snapshot with a different volume mode
+	// (--prevent-volume-mode-conversion).
 	PreventModeConversion bool
 	// GrowToSourceSize raises the requested size to that of the data source (--grow-to-source-size).
 	GrowToSourceSize bool
-	// CrossNamespace allows data sources in other namespaces (feature gate CrossNamespaceVolumeDataSource).
+	// CrossNamespace allows data sources in other namespaces (feature gate
+	// CrossNamespaceVolumeDataSource).
 	CrossNamespace bool
-	// StrictTopology, ImmediateTopology, KeepNodeTopology and TopologyOptional are the flags of these names.
-	StrictTopology, ImmediateTopology, KeepNodeTopology, TopologyOptional bool
-	// DeleteDelay is how long a released volume is kept unless its StorageClass says otherwise (--delete-delay).
+
+	// StrictTopology requests only the topology of the selected node (--strict-topology).
+	StrictTopology bool
+	// ImmediateTopology requests the topology of the whole cluster for a class with immediate
+	// binding (--immediate-topology).
+	ImmediateTopology bool
+	// KeepNodeTopology checks allowedTopologies against the labels of the selected node, and
+	// prefers that node's whole topology (--keep-node-topology).
+	KeepNodeTopology bool
+	// TopologyOptional allows a request without topology if the driver is registered without
+	// topology keys (--topology-optional).
+	TopologyOptional bool
+
+	// DeleteDelay is how long a released volume is kept, unless its StorageClass says otherwise
+	// (--delete-delay).
 	DeleteDelay time.Duration
-	// DeletionSecretNamespaces are the namespaces of the secrets for DeleteVolume (--deletion-secret-namespaces); empty allows all.
+	// DeletionSecretNamespaces are the namespaces from which Secrets for DeleteVolume may be read
+	// (--deletion-secret-namespaces). An empty list allows all namespaces.
 	DeletionSecretNamespaces []string
 }
 
-// Capabilities are the capabilities of the driver that decisions depend on.
+// Capabilities are the CSI capabilities of the driver that decisions depend on. ControllerService
+// and Topology (VOLUME_ACCESSIBILITY_CONSTRAINTS) are plugin capabilities, and the others are
+// capabilities of the controller service.
 type Capabilities struct {
-	// ControllerService is a capability of the plugin; the others are those of the controller.
-	ControllerService                                 bool
-	CreateDeleteVolume, Snapshot, Clone, Modify       bool
-	PublishUnpublish, SingleNodeMultiWriter, Topology bool
+	ControllerService     bool
+	CreateDeleteVolume    bool
+	Snapshot              bool
+	Clone                 bool
+	Modify                bool
+	PublishUnpublish      bool
+	SingleNodeMultiWriter bool
+	Topology              bool
 }
 
 // Ours reports whether this driver provisions the claim.
@@ -64,23 +97,26 @@ func (s Settings) OursPV(pv *corev1.PersistentVolume) bool {
 	return volume.Owned(pv, s.Driver, s.InTree)
 }
 
-// Serves reports whether the provisioner is the driver or its in-tree plugin.
+// Serves reports whether provisioner names the driver, or the in-tree plugin that it replaces.
 func (s Settings) Serves(provisioner string) bool {
 	return provisioner != "" && (provisioner == s.Driver || provisioner == s.InTree)
 }
 
-// Placement is the selected node of a claim, with what is known from an earlier operation.
+// Placement is the selected node of a claim, with what is known from earlier CreateVolume calls.
 type Placement struct {
-	// Node is the selected node; empty for none.
+	// Node is the selected node, if any.
 	Node string
-	// Hint is the first preferred topology segment of the operation; nil for none.
+	// Hint is the most preferred topology segment of the earlier request, if any.
 	Hint map[string]string
 	// Outstanding reports that an earlier CreateVolume call may still be running.
 	Outstanding bool
 }
 
-// TopologyRequest returns the input for the topology requirement of the claim. class is the translated StorageClass.
-func (s Settings) TopologyRequest(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where Placement) topology.Request {
+// TopologyRequest returns the input from which the claim's topology requirement is computed. class
+// must already be translated to CSI.
+func (s Settings) TopologyRequest(
+	claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where Placement,
+) topology.Request {
 	return topology.Request{
 		ClaimName:         claim.Name,
 		ClaimUID:          claim.UID,

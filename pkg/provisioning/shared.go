@@ -13,56 +13,72 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// Volume is a volume of the driver, with what tells whose data may be in it.
+// Volume describes a volume of the driver, in enough detail to tell whether it shares its data with
+// another volume. The objects that it points to are read-only.
 type Volume struct {
-	// Name is that of its PersistentVolume. Handle is empty until the driver has returned it.
-	Name, Handle string
-	// Claim is the claim that it is or was for; zero for none.
+	// Name is the name of the volume's PersistentVolume, which may not exist yet.
+	Name string
+	// Handle is empty until the driver has returned it.
+	Handle string
+	// Claim is the claim that the volume is or was for, if any.
 	Claim types.NamespacedName
-	// Class is its StorageClass, and PV its PersistentVolume; nil if they do not exist. Read-only.
+	// Class is the volume's StorageClass, or nil if it does not exist.
 	Class *storagev1.StorageClass
-	PV    *corev1.PersistentVolume
-	// Delayed reports that PV waits for its delete delay.
+	// PV is the volume's PersistentVolume, or nil if it does not exist.
+	PV *corev1.PersistentVolume
+	// Delayed reports that PV is released, and is waiting for its delete delay to end.
 	Delayed bool
-	// Directory is that of PV, or the one that the request asks for. lookup.Reader.VolumeOf sets it.
+	// Directory is where the data is stored, such as a path on an NFS server. It comes from PV or
+	// from the CreateVolume request, and is set by lookup.Reader.VolumeOf.
 	Directory directory.Directory
 }
 
-// SharesData reports whether deleting v may erase the data of other: they have the same handle, or other may have the
-// directory that v deletes.
+// SharesData reports whether deleting v may erase the data of other, because they have the same
+// handle, or because other may use the directory that is deleted with v.
 func (v Volume) SharesData(other Volume) bool {
 	sameHandle := v.Handle != "" && v.Handle == other.Handle
 	return sameHandle || v.Directory.MayErase(other.Directory)
 }
 
-// CheckUnused is the check before DeleteVolume for a volume that has no PersistentVolume. It returns an error if one of
-// the others may need its data. They may include volumes that have nothing to do with it.
+// CheckUnused must pass before DeleteVolume is called for a volume that has no PersistentVolume. It
+// returns an error if one of the other volumes, which may include unrelated ones, may need the
+// data.
 //
-// The error is ErrVolumeInUse if its handle or its directory is another one's for certain. After any other error the
-// deletion waits. The controllers do not ask about a volume that has a PersistentVolume; for that, see RetainedError.
-func CheckUnused(doomed Volume, others []Volume) (wait error) {
-	if doomed.PV != nil {
-		return checkSavedUnused(doomed, others)
+// The error is ErrVolumeInUse if the handle or the directory certainly belongs to another volume.
+// Any other error means that the deletion must wait.
+//
+// The controllers don't call this for a volume that has a PersistentVolume. For that case, see
+// RetainedError.
+func CheckUnused(toDelete Volume, others []Volume) (wait error) {
+	if toDelete.PV != nil {
+		return checkSavedUnused(toDelete, others)
 	}
+
 	for _, other := range others {
 		switch {
-		case !doomed.SharesData(other):
-		case doomed.Handle == other.Handle:
-			return InUseBy(other.Name, doomed.Handle)
-		case other.PV != nil && doomed.Directory.Erases(other.Directory):
-			return fmt.Errorf("%w: %q has the directory of PersistentVolume %s", ErrVolumeInUse, doomed.Handle, other.Name)
+		case !toDelete.SharesData(other):
+			// The volumes are unrelated.
+		case toDelete.Handle == other.Handle:
+			return InUseBy(other.Name, toDelete.Handle)
+		case other.PV != nil && toDelete.Directory.Erases(other.Directory):
+			return fmt.Errorf("%w: %q has the directory of PersistentVolume %s",
+				ErrVolumeInUse, toDelete.Handle, other.Name)
 		default:
-			wait = fmt.Errorf("volume %q may have the same directory as PersistentVolume %s and is not deleted before that one is",
-				doomed.Handle, other.Name)
+			wait = fmt.Errorf(
+				"volume %q may have the same directory as PersistentVolume %s and is not deleted before that one is",
+				toDelete.Handle, other.Name)
 		}
 	}
 	return wait
 }
 
-// OnOtherNode reports whether pv belongs to another node in node deployment, where drivers may use the same handle on
-// each node. local is the topology of node; nil if unknown. Topology alone does not tell: an update of the driver may
-// change its keys. It does not translate an in-tree PersistentVolume; lookup.Reader.OnOtherNode does.
+// OnOtherNode reports whether pv belongs to another node with --node-deployment, where drivers may
+// use the same handle on each node. local is the topology of node, or nil if it is unknown.
+//
+// This method does not translate an in-tree PersistentVolume, whereas lookup.Reader.OnOtherNode
+// does.
 func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
+	// The topology alone isn't conclusive, because an update of the driver may change its keys.
 	if node == "" || s.MadeOn(pv, node) {
 		return false
 	}
@@ -70,7 +86,7 @@ func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *c
 	return err == nil && !accessible
 }
 
-// MadeOn reports whether the instance of that node has provisioned pv.
+// MadeOn reports whether the sidecar on that node provisioned pv.
 func (s Settings) MadeOn(pv *corev1.PersistentVolume, node string) bool {
 	return node != "" && nodelocal.ProvisionedOn(pv, s.Driver) == node
 }
