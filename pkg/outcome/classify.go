@@ -6,9 +6,12 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// OfCreate returns the outcome of a CreateVolume call with this error. If err contains an *Error, it returns that outcome. An
-// error without a gRPC status or with an unknown code is Background. Other codes follow the section "Error Scheme" of the CSI
-// specification. ResourceExhausted is Reschedule if reschedulable is set: the scheduler may then select another node.
+// OfCreate returns the outcome of a CreateVolume call that returned err. If err wraps an *Error,
+// that decides the outcome. Otherwise, the gRPC code does, as in the section "Error Scheme" of the
+// CSI specification.
+//
+// reschedulable reports that the scheduler can select another node, which turns ResourceExhausted
+// into Reschedule.
 func OfCreate(err error, reschedulable bool) Outcome {
 	if err == nil {
 		return Done
@@ -16,8 +19,11 @@ func OfCreate(err error, reschedulable bool) Outcome {
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Outcome
 	}
+
 	switch code := Code(err); {
 	case !hasStatus(err), Busy(err), code > codes.Unauthenticated:
+		// The call may have created a volume. Unauthenticated is the highest code that gRPC
+		// defines, so the meaning of a higher one is unknown.
 		return Background
 	case code == codes.ResourceExhausted && reschedulable:
 		return Reschedule
@@ -25,9 +31,10 @@ func OfCreate(err error, reschedulable bool) Outcome {
 	return Failed
 }
 
-// MayBeRunning reports whether the driver may still be creating the volume after a CreateVolume call with this error: the call
-// got no response (WithoutAnswer, or an error without a gRPC status), or the driver responded with Aborted, DeadlineExceeded,
-// Canceled or an unknown code. It is false for nil and for a call that was not sent.
+// MayBeRunning reports whether the driver may still be creating the volume after a CreateVolume
+// call that returned err. That is the case if the call got no response (see WithoutAnswer) or has
+// no gRPC status, or if the driver responded with Aborted, DeadlineExceeded, Canceled or a code
+// that gRPC doesn't define. It is false for nil, and for a call that was not sent.
 func MayBeRunning(err error) bool {
 	if err == nil {
 		return false
@@ -35,11 +42,13 @@ func MayBeRunning(err error) bool {
 	if e, ok := errors.AsType[*Error](err); ok && (e.CutOff || e.Outcome == Unchanged) {
 		return e.CutOff
 	}
+
 	code := Code(err)
 	return !hasStatus(err) || code > codes.Unauthenticated || Busy(err) && code != codes.Unavailable
 }
 
-// Busy reports whether err is temporary: Aborted, Unavailable, DeadlineExceeded or Canceled. Such calls are retried with a short backoff.
+// Busy reports whether err has a temporary gRPC code: Aborted, Unavailable, DeadlineExceeded or
+// Canceled. Such calls are retried with a short backoff.
 func Busy(err error) bool {
 	switch Code(err) { //nolint:exhaustive // all others are permanent
 	case codes.Aborted, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:

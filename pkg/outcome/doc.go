@@ -1,2 +1,3 @@
-// Package outcome classifies errors by their effect on the provisioning of a claim.
+// Package outcome classifies errors by their effect on the provisioning of a PersistentVolumeClaim:
+// whether a volume may exist afterwards, and how the attempt is retried.
 package outcome

@@ -7,23 +7,25 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Outcome is the result of an attempt to provision a claim.
+// Outcome is the result of an attempt to provision a volume for a PersistentVolumeClaim.
 type Outcome int
 
 const (
-	// Unchanged means that no call was sent: the state is the same as before the attempt. It is retried.
+	// Unchanged means that no call was sent, so the state is the same as before. The attempt is
+	// retried.
 	Unchanged Outcome = iota
-	// Done means success.
+	// Done means that the attempt succeeded.
 	Done
-	// Failed means that the driver is not creating the volume. The attempt is retried with backoff while the claim exists.
+	// Failed means that the driver is not creating the volume. The attempt is retried with backoff
+	// while the claim exists.
 	Failed
-	// Background means that the volume may exist or may still be created. The same request is repeated, even if the claim was
-	// deleted.
+	// Background means that the volume may exist, or that the driver may still be creating it. The
+	// same request is repeated, even if the claim has been deleted.
 	Background
-	// Reschedule means that the selected node lacks capacity. The annotation with the node is removed, so that the scheduler selects
-	// another one.
+	// Reschedule means that the selected node lacks capacity or is gone. The claim's selected-node
+	// annotation is removed, so that the scheduler selects another node.
 	Reschedule
-	// NotOurs means that another instance or a populator serves the claim.
+	// NotOurs means that another instance of the sidecar or a volume populator is responsible.
 	NotOurs
 )
 
@@ -40,21 +42,22 @@ func (o Outcome) String() string {
 // Error is an error with an outcome.
 type Error struct {
 	Outcome Outcome
-	// Slow is set if only a changed request can succeed: it is retried with a long backoff.
+	// Slow is set if the request can't succeed unless something changes. It is then retried with a
+	// long backoff.
 	Slow bool
 	// CutOff is set if a call was sent but no valid response arrived.
 	CutOff bool
-	// Err is the cause, never nil.
+	// Err is the cause, and must not be nil.
 	Err error
 }
 
-// Error returns the text of the cause. Events show it.
+// Error returns the message of the cause unchanged, because it is shown in events.
 func (e *Error) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// With returns err with an outcome, nil for nil.
+// With attaches an outcome to err. It returns nil if err is nil.
 func With(o Outcome, err error) error {
 	if err == nil {
 		return nil
@@ -62,7 +65,7 @@ func With(o Outcome, err error) error {
 	return &Error{Outcome: o, Err: err}
 }
 
-// WithSlow is With for an error that only a changed request can avoid.
+// WithSlow is like With, for a request that can't succeed unless something changes.
 func WithSlow(o Outcome, err error) error {
 	if err == nil {
 		return nil
@@ -70,8 +73,8 @@ func WithSlow(o Outcome, err error) error {
 	return &Error{Outcome: o, Slow: true, Err: err}
 }
 
-// WithoutAnswer returns the error of a call that was sent but got no valid response: its outcome is Background, and MayBeRunning
-// returns true for it. It returns nil for nil.
+// WithoutAnswer marks err as the error of a call that was sent but got no valid response. Its
+// outcome is Background, and MayBeRunning reports true for it. It returns nil if err is nil.
 func WithoutAnswer(err error) error {
 	if err == nil {
 		return nil
@@ -79,7 +82,7 @@ func WithoutAnswer(err error) error {
 	return &Error{Outcome: Background, CutOff: true, Err: err}
 }
 
-// Of returns the outcome of err: Done for nil, Unchanged for an error without an outcome.
+// Of returns the outcome of err. That is Done for nil, and Unchanged if err has no outcome.
 func Of(err error) Outcome {
 	if err == nil {
 		return Done
@@ -90,7 +93,8 @@ func Of(err error) Outcome {
 	return Unchanged
 }
 
-// Slow reports whether only a changed request can succeed: err wraps an error of WithSlow or has the gRPC code InvalidArgument.
+// Slow reports whether the request can't succeed unless something changes. That is the case if err
+// wraps an error from WithSlow, or has the gRPC code InvalidArgument.
 func Slow(err error) bool {
 	if err == nil {
 		return false
@@ -101,10 +105,11 @@ func Slow(err error) bool {
 	return Code(err) == codes.InvalidArgument
 }
 
-// Code returns the gRPC code of err or of an error that it wraps: OK for nil, Unknown without a status; see hasStatus.
+// Code returns the gRPC code of err, or of an error that it wraps. It returns OK for nil, and
+// Unknown for an error without a gRPC status.
 func Code(err error) codes.Code { return status.Code(err) }
 
-// CodeName returns the name of the gRPC code of err, "none" without a status.
+// CodeName returns the name of the gRPC code of err, or "none" if err has no gRPC status.
 func CodeName(err error) string {
 	if !hasStatus(err) {
 		return "none"

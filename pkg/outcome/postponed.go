@@ -2,6 +2,7 @@ package outcome
 
 import "errors"
 
-// ErrPostponed means that a call was not sent because this process may not call the driver now: its leader lease is too
-// old, or lost. That is no failure of the claim or the volume.
+// ErrPostponed means that a call to the CSI driver was not sent, because this process can't be sure
+// that it is still the leader: it has lost its leader Lease, or hasn't renewed it recently enough.
+// The error doesn't indicate a problem with the claim or the volume.
 var ErrPostponed = errors.New("postponed")

@@ -5,13 +5,16 @@ import (
 	"unicode/utf8"
 )
 
-// MaxEventBytes is the longest message of an event that the Kubernetes API conventions allow.
+// MaxEventBytes is the maximum length of an event's message, according to the Kubernetes API
+// conventions.
 const MaxEventBytes = 1024
 
 const ellipsis = "..."
 
-// Cut returns s as valid UTF-8 of at most limit bytes. Each run of invalid bytes becomes U+FFFD. A longer string has "..." in place
-// of its middle, because an error begins with what failed and ends with the cause. If limit is below three, the result is empty. A
+// Cut returns s as valid UTF-8 of at most limit bytes. Each run of invalid bytes becomes U+FFFD.
+//
+// If s is too long, its middle is replaced with "...", because an error message begins with what
+// failed and ends with the cause. If limit leaves no room for those dots, the result is empty. A
 // result that differs from s shares no memory with it.
 func Cut(s string, limit int) string {
 	if len(s) <= limit {
@@ -22,9 +25,11 @@ func Cut(s string, limit int) string {
 	if limit < len(ellipsis) {
 		return ""
 	}
+
 	front := (limit - len(ellipsis)) / 2
 	back := limit - len(ellipsis) - front
-	// Each end is cut before it is converted, since s may be very long, and again because a conversion may grow it.
+	// Each end is cut twice: before it is made valid, because s may be very long, and afterwards,
+	// because replacing invalid bytes can make it longer.
 	return head(valid(head(s, front)), front) + ellipsis + tail(valid(tail(s, back)), back)
 }
 
