@@ -1,20 +1,23 @@
 package wellknown
 
-// AnnLastHolder on a released leader Lease names the process that released it. The next holder removes it.
+// AnnLastHolder on a released leader Lease names the process that released it. The next holder
+// removes it.
 const AnnLastHolder = "provisioner.storage.kubernetes.io/last-holder"
 
-// AnnDeleteDelay on a StorageClass sets how long released volumes are kept, overriding --delete-delay. PVs get a copy. If
-// the class has none, the longer of the copy and the flag applies.
+// AnnDeleteDelay on a StorageClass sets how long released volumes are kept, overriding
+// --delete-delay. The annotation is copied to PVs. If the class doesn't have it, the longer of the
+// PV's copy and the flag applies.
 const AnnDeleteDelay = "provisioner.storage.kubernetes.io/delete-delay"
 
-// AnnTemporaryOwners on a StorageClass lists the kinds of controllers whose PVCs get no delete delay, such as
-// "Pod,DataUpload,ReplicationSource".
+// AnnTemporaryOwners on a StorageClass lists the kinds of controllers whose PVCs get no delete
+// delay, such as "Pod,DataUpload,ReplicationSource".
 const AnnTemporaryOwners = "provisioner.storage.kubernetes.io/temporary-owners"
 
-// AnnTemporary on a PV is the UID of its temporary PVC. While claimRef has that UID, the volume has no delete delay.
-// Remove it to protect the volume.
+// AnnTemporary on a PV is the UID of its PVC, if that PVC's controller is listed in
+// AnnTemporaryOwners. While claimRef has that UID, the volume has no delete delay. Remove the
+// annotation to protect the volume.
 const AnnTemporary = "provisioner.storage.kubernetes.io/temporary"
 
-// AnnDirectory on an EFS PV records a directory that other PVCs can get too, as FILESYSTEM:/PATH. The volume handle
-// doesn't show it.
+// AnnDirectory on an EFS PV records a directory that other PVCs can get too, as FILESYSTEM:/PATH.
+// The volume handle doesn't show it.
 const AnnDirectory = "provisioner.storage.kubernetes.io/directory"

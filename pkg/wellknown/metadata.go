@@ -9,11 +9,13 @@ import (
 const (
 	// AnnStorageProvisioner names the provisioner that must serve a PVC. Written by kube-controller-manager.
 	AnnStorageProvisioner = storagehelpers.AnnStorageProvisioner
-	// AnnBetaStorageProvisioner is the older form of AnnStorageProvisioner, and read only if that is missing.
+	// AnnBetaStorageProvisioner is the older form of AnnStorageProvisioner, and read only if that
+	// is missing.
 	AnnBetaStorageProvisioner = storagehelpers.AnnBetaStorageProvisioner
 	// AnnMigratedTo names the CSI driver for a PVC or PV of an in-tree plugin.
 	AnnMigratedTo = storagehelpers.AnnMigratedTo
-	// AnnBetaStorageClass is the older form of spec.storageClassName, and has precedence over it, even if empty.
+	// AnnBetaStorageClass is the older form of spec.storageClassName, and has precedence over it,
+	// even if empty.
 	AnnBetaStorageClass = corev1.BetaStorageClassAnnotation
 	// AnnSelectedNode is the node that the scheduler or, in node deployment, a sidecar selected.
 	AnnSelectedNode = storagehelpers.AnnSelectedNode
@@ -27,10 +29,11 @@ const (
 const (
 	// AnnProvisionedBy is the provisioner of the StorageClass of a PV.
 	AnnProvisionedBy = storagehelpers.AnnDynamicallyProvisioned
-	// The Secret for DeleteVolume. Both are set on every provisioned PV, and are empty if there is no Secret.
+	// These annotations name the Secret for DeleteVolume. Both are set on every provisioned PV, and
+	// are empty if there is no Secret.
 	AnnDeletionSecretName      = "volume.kubernetes.io/provisioner-deletion-secret-name"
 	AnnDeletionSecretNamespace = "volume.kubernetes.io/provisioner-deletion-secret-namespace"
-	// The Secret for ControllerModifyVolume; read by the resizer.
+	// These annotations name the Secret for ControllerModifyVolume. The resizer reads them.
 	AnnModifySecretName      = "volume.kubernetes.io/controller-modify-secret-name"
 	AnnModifySecretNamespace = "volume.kubernetes.io/controller-modify-secret-namespace"
 )
@@ -41,10 +44,11 @@ const AnnLastApplied = corev1.LastAppliedConfigAnnotation
 // AnnAllowVolumeModeChange on a VolumeSnapshotContent lets a restore change the volume mode.
 const AnnAllowVolumeModeChange = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
 
-// LabelSnapshotNode on a VolumeSnapshotContent is the node that has the snapshot. Written by the snapshot controller.
+// LabelSnapshotNode on a VolumeSnapshotContent is the node that has the snapshot. Written by the
+// snapshot controller.
 const LabelSnapshotNode = "snapshot.storage.kubernetes.io/managed-by"
 
-// Finalizers that we add and remove.
+// Finalizers that the sidecar adds and removes.
 const (
 	// FinalizerPV keeps a PV until its volume is deleted.
 	FinalizerPV = storagehelpers.PVDeletionProtectionFinalizer
@@ -70,11 +74,13 @@ const (
 	LabelDriverName = "csi.storage.k8s.io/drivername"
 	// LabelManagedBy is the instance that manages the object.
 	LabelManagedBy = "csi.storage.k8s.io/managed-by"
-	// ManagedByBase is its value in central mode and its first part in node deployment.
+	// ManagedByBase is the value of LabelManagedBy. With --node-deployment, it is only the first
+	// part of the value, and the node follows.
 	ManagedByBase = "external-provisioner"
 )
 
-// Annotations and labels of the Leases in which CreateVolume operations are recorded.
+// Annotations and labels of the Leases in which operations are recorded, so that they survive a
+// crash. An operation consists of all CreateVolume calls for one PVC.
 const (
 	// AnnOperation on a Lease is the recorded operation, as JSON. A Lease without it is free.
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
@@ -88,7 +94,7 @@ const (
 	LabelOperationsNode = "provisioner.storage.kubernetes.io/operations-node"
 )
 
-// EventComponent is the source of events that other controllers than those of volumes record.
+// EventComponent is the source component of events that aren't attributed to the driver.
 const EventComponent = "external-provisioner"
 
 // Kinds and groups of data sources.

@@ -9,11 +9,11 @@ const (
 	// DeprecatedParamFSType is the older form of ParamFSType. Its case is ignored, and the driver gets it too.
 	DeprecatedParamFSType = "fstype"
 
-	// Default name and namespace of all secrets.
+	// These parameters are the default name and namespace of all Secrets.
 	ParamSecretName      = ReservedPrefix + "secret-name"
 	ParamSecretNamespace = ReservedPrefix + "secret-namespace"
 
-	// Name and namespace of the secret for one kind of CSI calls, in place of the default.
+	// These parameters override the default Secret for one kind of CSI call.
 	ParamProvisionerSecretName            = ReservedPrefix + "provisioner-secret-name"
 	ParamProvisionerSecretNamespace       = ReservedPrefix + "provisioner-secret-namespace"
 	ParamControllerPublishSecretName      = ReservedPrefix + "controller-publish-secret-name"
@@ -29,7 +29,7 @@ const (
 	ParamControllerModifySecretName       = ReservedPrefix + "controller-modify-secret-name"
 	ParamControllerModifySecretNamespace  = ReservedPrefix + "controller-modify-secret-namespace"
 
-	// Deprecated forms of the names and namespaces; the driver gets them too.
+	// These are older forms of the parameters that name Secrets. The driver gets them too.
 	DeprecatedParamProvisionerSecretName            = "csiProvisionerSecretName"
 	DeprecatedParamProvisionerSecretNamespace       = "csiProvisionerSecretNamespace"
 	DeprecatedParamControllerPublishSecretName      = "csiControllerPublishSecretName"
@@ -39,15 +39,17 @@ const (
 	DeprecatedParamNodePublishSecretName            = "csiNodePublishSecretName"
 	DeprecatedParamNodePublishSecretNamespace       = "csiNodePublishSecretNamespace"
 
-	// Added to the parameters of CreateVolume by --extra-create-metadata.
+	// These parameters are added to CreateVolume requests by --extra-create-metadata.
 	ParamClaimName      = ReservedPrefix + "pvc/name"
 	ParamClaimNamespace = ReservedPrefix + "pvc/namespace"
 	ParamPVName         = ReservedPrefix + "pv/name"
 
-	// Prefixes of the parameters that --create-metadata-annotations and --create-metadata-labels add.
+	// These are the prefixes of the parameters that --create-metadata-annotations and
+	// --create-metadata-labels add.
 	ParamClaimAnnotationPrefix = ReservedPrefix + "pvc/annotations/"
 	ParamClaimLabelPrefix      = ReservedPrefix + "pvc/labels/"
 )
 
-// AttributeIdentity is the volume attribute of each PersistentVolume that identifies the process that created it.
+// AttributeIdentity is the key of the volume attribute that identifies the process that created a
+// PersistentVolume.
 const AttributeIdentity = "storage.kubernetes.io/csiProvisionerIdentity"
