@@ -7,11 +7,9 @@ import (
 )
 
 // OfCreate returns the outcome of a CreateVolume call that returned err. If err wraps an *Error,
-// that decides the outcome. Otherwise, the gRPC code does, as in the section "Error Scheme" of the
-// CSI specification.
-//
-// reschedulable reports that the scheduler can select another node, which turns ResourceExhausted
-// into Reschedule.
+// that decides. An error without a gRPC status or with an undefined code is Background, and other
+// codes follow the section "Error Scheme" of the CSI specification. ResourceExhausted is Reschedule
+// if reschedulable is set, which means that the scheduler can select another node.
 func OfCreate(err error, reschedulable bool) Outcome {
 	if err == nil {
 		return Done
@@ -22,8 +20,7 @@ func OfCreate(err error, reschedulable bool) Outcome {
 
 	switch code := Code(err); {
 	case !hasStatus(err), Busy(err), code > codes.Unauthenticated:
-		// The call may have created a volume. Unauthenticated is the highest code that gRPC
-		// defines, so the meaning of a higher one is unknown.
+		// The call may have created a volume. Unauthenticated is the highest code that gRPC defines.
 		return Background
 	case code == codes.ResourceExhausted && reschedulable:
 		return Reschedule

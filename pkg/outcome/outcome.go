@@ -11,8 +11,7 @@ import (
 type Outcome int
 
 const (
-	// Unchanged means that no call was sent, so the state is the same as before. The attempt is
-	// retried.
+	// Unchanged means that no call was sent, so the state is as before. The attempt is retried.
 	Unchanged Outcome = iota
 	// Done means that the attempt succeeded.
 	Done
@@ -42,8 +41,7 @@ func (o Outcome) String() string {
 // Error is an error with an outcome.
 type Error struct {
 	Outcome Outcome
-	// Slow is set if the request can't succeed unless something changes. It is then retried with a
-	// long backoff.
+	// Slow is set if the request can't succeed unless something changes, so it gets a long backoff.
 	Slow bool
 	// CutOff is set if a call was sent but no valid response arrived.
 	CutOff bool

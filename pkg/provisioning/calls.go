@@ -11,8 +11,7 @@ import (
 const (
 	// maxSpacing caps Machine.Spacing, which is otherwise the timeout of a CreateVolume call.
 	maxSpacing = time.Minute
-	// spacingsToSettle is the number of such timeouts after which a call is assumed to have ended
-	// in the driver.
+	// spacingsToSettle times Machine.Spacing is how long a call is assumed to run on in the driver.
 	spacingsToSettle = 3
 )
 
@@ -33,11 +32,10 @@ type Call struct {
 // Calls summarizes the CreateVolume calls for one claim, which together are called an operation. It
 // is zero until the first call has ended.
 //
-// The CSI specification requires a call to be repeated until its result is known. An operation is
-// therefore "open" from the first call that ends without a final answer, such as a timeout. While
-// the claim needs the volume, a final error doesn't end an open operation. If the claim no longer
-// needs it, the operation is "orphaned", and a final error ends it once no other call can be
-// running.
+// The CSI specification requires a call to be repeated until its result is known, so an operation
+// is "open" once a call has ended without a final answer, such as after a timeout. A final error
+// ends an open operation only if it is "orphaned", which means that the claim no longer needs the
+// volume, and only once no other call can be running.
 type Calls struct {
 	// Unanswered reports that the operation is open: some call, not necessarily the last one, has ended
 	// without a final answer.
@@ -54,8 +52,7 @@ type Calls struct {
 	idle bool
 }
 
-// unknownCalls returns the summary for calls whose results are unknown, and which may still be
-// running.
+// unknownCalls returns the summary for calls that have no known result and may still be running.
 func unknownCalls(now time.Time) Calls {
 	return Calls{Unanswered: true, MayBeRunning: true, since: now}
 }
@@ -65,7 +62,6 @@ func (c Calls) after(call Call, now time.Time) Calls {
 	c.LastFinal = call.Outcome == outcome.Failed || call.Outcome == outcome.Reschedule
 	c.LastInvalid = c.LastFinal && call.Code == codes.InvalidArgument
 	c.Unanswered = c.Unanswered || !c.LastFinal
-
 	c.idle = !call.MayBeRunning
 	if call.MayBeRunning {
 		c.MayBeRunning = true
@@ -82,9 +78,8 @@ func (c Calls) settledBy(last Call, spacing time.Duration) bool {
 	return c.LastFinal && aboutVolume && c.Wait(last.Start, spacing) == 0
 }
 
-// Wait returns how much longer an earlier call is assumed to be running in the driver. A final
-// error is conclusive only for a call that begins after that. spacing is the result of
-// Machine.Spacing.
+// Wait returns how much longer an earlier call is assumed to be running. A final error is
+// conclusive only for a call that begins after that. spacing comes from Machine.Spacing.
 func (c Calls) Wait(now time.Time, spacing time.Duration) time.Duration {
 	if !c.MayBeRunning {
 		return 0

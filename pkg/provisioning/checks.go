@@ -20,14 +20,12 @@ import (
 // The check and set functions below are the steps that build the CreateVolume request for a claim.
 // MakePlan runs them in the order of planChecks, so each can rely on what earlier steps have set.
 
-// failed returns an error with the outcome Failed, which means that the driver is not creating the
-// volume.
+// failed returns an error with the outcome Failed: the driver is not creating the volume.
 func failed(format string, args ...any) error {
 	return outcome.With(outcome.Failed, fmt.Errorf(format, args...))
 }
 
-// checkSourceAllowed rejects a data source that is invalid, that lacks a required ReferenceGrant,
-// or that a volume populator handles.
+// checkSourceAllowed rejects a data source that is invalid, not granted, or for a volume populator.
 func checkSourceAllowed(facts Facts, _ Settings, _ *Plan) error {
 	if facts.SourceErr != nil {
 		return outcome.With(outcome.Failed, facts.SourceErr)
@@ -51,8 +49,7 @@ func checkSourceAllowed(facts Facts, _ Settings, _ *Plan) error {
 	return nil
 }
 
-// checkTranslation fails if a StorageClass of the in-tree plugin could not be translated to CSI,
-// and otherwise notes whether the class was translated.
+// checkTranslation fails if a StorageClass of the in-tree plugin could not be translated to CSI.
 func checkTranslation(facts Facts, settings Settings, plan *Plan) error {
 	if facts.TranslateErr != nil {
 		return failed("storage class translation of %q from %s: %w", facts.Class.Name, settings.InTree, facts.TranslateErr)
@@ -96,9 +93,8 @@ func checkSelector(facts Facts, _ Settings, _ *Plan) error {
 	return nil
 }
 
-// setName names the volume, unless the plan already has a name from an earlier request. It fails if
-// the PersistentVolume of another claim has the name, unless a call for this claim may still be
-// running.
+// setName names the volume, unless the plan has a name from an earlier request. A PersistentVolume
+// of another claim with that name is an error, except while an earlier call may still be running.
 func setName(facts Facts, settings Settings, plan *Plan) error {
 	name, err := settings.ClaimVolumeName(facts.Claim)
 	if err != nil {
@@ -111,7 +107,6 @@ func setName(facts Facts, settings Settings, plan *Plan) error {
 			"the volume name %q is taken by a PersistentVolume of another PVC: raise --volume-name-uuid-length",
 			name)
 	}
-
 	plan.Request.Name = cmp.Or(plan.VolumeName(), name)
 	return nil
 }
@@ -132,7 +127,7 @@ func setSize(facts Facts, _ Settings, plan *Plan) error {
 }
 
 // setContentSource checks that the snapshot or claim to copy is usable, and adds it to the request.
-// It raises the requested size if the source needs more.
+// With --grow-to-source-size, it also raises the requested size to that of the source.
 func setContentSource(facts Facts, settings Settings, plan *Plan) error {
 	driver := facts.Class.Provisioner
 	if plan.Translated {
@@ -197,8 +192,7 @@ func setTopology(facts Facts, settings Settings, plan *Plan) error {
 		reason := ReasonTopology
 		if errors.Is(facts.RequirementErr, topology.ErrNodeGone) {
 			reason = ReasonNodeGone
-			// While an earlier call may still be running, a request for another node could leak its
-			// volume.
+			// While an earlier call may be running, a request for another node could leak its volume.
 			if !facts.Outstanding {
 				result = outcome.Reschedule
 			}
@@ -247,8 +241,7 @@ func setMetadata(facts Facts, settings Settings, plan *Plan) (err error) {
 	}
 
 	if ofClass := delay.ForNewVolume(facts.Claim, facts.Class); ofClass != nil {
-		// The annotations from the claim can't override those from the class, because the sidecar's
-		// own keys are never copied from a claim.
+		// This overrides nothing, because the sidecar's own keys are never copied from a claim.
 		maps.Copy(ofClass, plan.Annotations)
 		plan.Annotations = ofClass
 	}

@@ -28,16 +28,13 @@ type DeletionDelay struct {
 	// FromSeen reports that the PersistentVolume does not say when it was released. The delay then
 	// counts from when the release was seen, and begins again after a restart.
 	FromSeen bool
-	// Err is set if the annotation can't be used as a duration. The volume is kept until the
-	// annotation is corrected.
+	// Err is set if the annotation is not a usable duration. The volume is kept until that is fixed.
 	Err error
 }
 
-// DeletionDelay returns the delay of pv. There is no delay if pv itself is being deleted, if its
-// volume is not to be deleted, or if it belongs to a temporary claim (see wellknown.AnnTemporary).
-//
-// class is the StorageClass of pv, or nil if that is gone. seen is when the caller first saw that
-// pv was released.
+// DeletionDelay returns the delay of pv. There is none if pv itself is being deleted, if its volume
+// is not to be deleted, or if it belongs to a temporary claim (see wellknown.AnnTemporary). class
+// is nil if it is gone, and seen is when the caller first saw that pv was released.
 func (s Settings) DeletionDelay(
 	pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen time.Time,
 ) DeletionDelay {
@@ -88,8 +85,7 @@ func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.
 	return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay", Value: s.DeleteDelay.String()}
 }
 
-// annotatedDelay returns the delay in the annotation of owner, and whether owner has that
-// annotation. kind is the kind of owner, for use in messages.
+// annotatedDelay returns the delay in the annotation of an object of that kind, if it has one.
 func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, annotated bool) {
 	if d.Value, annotated = owner.Annotations[wellknown.AnnDeleteDelay]; !annotated {
 		return d, false

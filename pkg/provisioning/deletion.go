@@ -18,8 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// DeletionFacts are the objects that the DeleteVolume request for a PersistentVolume depends on.
-// They are read-only.
+// DeletionFacts are the read-only objects that the deletion of a PersistentVolume depends on.
 type DeletionFacts struct {
 	PV *corev1.PersistentVolume
 	// Class is the StorageClass that volume.DeletionClass names, or nil if there is none.
@@ -27,9 +26,8 @@ type DeletionFacts struct {
 	// Claim is the claim that PV was bound to, or nil if it does not exist.
 	Claim *corev1.PersistentVolumeClaim
 
-	// SameHandle has all PersistentVolumes with the same volume as PV, including PV itself. The
-	// controllers leave this field and the next three empty, because they use package guard to
-	// check for shared volumes.
+	// SameHandle has all PersistentVolumes with the volume of PV, including PV. The controllers
+	// leave this field and the next three empty, because package guard checks for shared volumes.
 	SameHandle []*corev1.PersistentVolume
 	// UnsavedPV is the name of a PersistentVolume that is being created for the volume, if any.
 	UnsavedPV string
@@ -45,15 +43,14 @@ type DeletionFacts struct {
 	NodeTopology *csi.Topology
 }
 
-// Deletion is the plan for the deletion of a volume. It contains no Secret values, and its objects
-// are read-only.
+// Deletion is the plan for DeleteVolume. It has no Secret values, and its objects are read-only.
 type Deletion struct {
 	PV *corev1.PersistentVolume
 	// AsCSI is PV translated to CSI, or PV itself if that already has a CSI source.
 	AsCSI *corev1.PersistentVolume
 	// Secret is the Secret for DeleteVolume, or nil if the call is made without one.
 	Secret *corev1.SecretReference
-	// Note explains why an expected Secret is not used. It is otherwise empty.
+	// Note, if set, explains why an expected Secret is not used.
 	Note string
 	// Warning is set if PV should get an event that says why no Secret is used.
 	Warning error
@@ -73,8 +70,7 @@ func (d Deletion) Request(secrets map[string]string) *csi.DeleteVolumeRequest {
 // deleteRequestCheck is one step in planning a deletion.
 type deleteRequestCheck struct {
 	Check
-	// apply returns an error if the condition does not hold. Otherwise it fills in its part of the
-	// Deletion.
+	// apply fills in its part of the Deletion, or returns an error if the condition does not hold.
 	apply func(f DeletionFacts, s Settings, t Translator, d *Deletion) error
 }
 
@@ -179,9 +175,8 @@ func setDeletionSecret(facts DeletionFacts, settings Settings, translator Transl
 var ErrClaimExists = errors.New("the volume is not deleted while its PVC exists")
 
 // CheckUnclaimed returns ErrClaimExists if the claim may be using the volume, or requests it by
-// name. claim is a claim in the namespace of pv's claimRef, or nil. The phase Released doesn't
-// prove that a volume is unclaimed, because the phase lags behind when claimRef is changed to
-// another claim.
+// name. claim is in the namespace of pv's claimRef, or is nil. The phase Released doesn't prove
+// that a volume is unclaimed, because it lags behind when claimRef is changed to another claim.
 func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
 	if claim == nil || pv.Spec.ClaimRef == nil {
 		return nil
@@ -216,7 +211,7 @@ func (s Settings) isPopulatorHelper(claim *corev1.PersistentVolumeClaim, pv *cor
 	return target != "" && strings.HasSuffix(claim.Name, target) && s.isNamedFor(pv.Name, helper)
 }
 
-// EventDeletionWaits returns the Normal event that says what a deletion is waiting for.
+// EventDeletionWaits returns the event for a deletion that waits for something that needs no repair.
 func EventDeletionWaits(cause error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Resumed is an input for the state machine that asks again whether the operation has been recorded
-// in its Lease.
+// Resumed is a state machine input that asks again whether the operation is recorded in its Lease.
 //
 // Deprecated: RecordOperation waits for its result.
 type Resumed struct{}
@@ -30,7 +29,7 @@ func (RecordingDelayed) input() {}
 
 // CheckReachable returns an error if the topology of the volume excludes the selected node.
 //
-// Deprecated: a volume is saved wherever the driver has put it.
+// Deprecated: A volume is saved wherever the driver has put it.
 func CheckReachable(plan *Plan, vol *csi.Volume) error {
 	node := plan.FirstTopology()
 	includesNode := func(accessible *csi.Topology) bool {
@@ -68,8 +67,7 @@ func EventVolumeKept() Event { return EventUnboundPVDeleted("") }
 // Deprecated: Use EventDeletionWaits.
 func EventAttached(err error) Event { return EventDeletionWaits(err) }
 
-// NamesClaim reports whether the handle contains the name of the claim, other than as a part of the
-// volume's name.
+// NamesClaim reports whether the handle contains the claim's name, outside the volume's name.
 //
 // Deprecated: The result says nothing about the directory of the volume.
 func (v Volume) NamesClaim() bool {
@@ -84,7 +82,6 @@ func checkUnshared(facts DeletionFacts, _ Settings, _ Translator, deletion *Dele
 	others := slices.Clone(facts.SamePlace)
 	toDelete.PV = deletion.PV
 	toDelete.Handle = deletion.Handle()
-
 	if facts.UnsavedPV != "" {
 		others = append(others, Volume{Name: facts.UnsavedPV, Handle: toDelete.Handle})
 	}
@@ -105,8 +102,7 @@ func checkSavedUnused(toDelete Volume, others []Volume) (wait error) {
 		}
 
 		sameHandle := toDelete.Handle == other.Handle
-		switch retains := saved &&
-			other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
+		switch retains := saved && other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
 		case retains && sameHandle:
 			return &RetainedError{handle: toDelete.Handle, pv: other.Name}
 		case retains:
@@ -132,8 +128,7 @@ func sharing(handle, pv string, samePlace bool) string {
 
 // RetainedError means that another PersistentVolume with the reclaim policy Retain has the same
 // volume. That policy decides about the data, so the released PersistentVolume is removed without
-// DeleteVolume. If it waited instead, the volume would be deleted as soon as the other
-// PersistentVolume is removed.
+// DeleteVolume. If it waited instead, the volume would be deleted once the other one is removed.
 //
 // Deprecated: The deleter no longer uses this error. Only CheckUnused and PlanDeletion return it.
 type RetainedError struct {
@@ -146,8 +141,8 @@ func (e *RetainedError) Error() string {
 	return sharing(e.handle, e.pv, e.samePlace) + ", whose reclaim policy is Retain"
 }
 
-// SamePlace reports whether the other PersistentVolume shares only the directory. In that case it
-// has a different handle, so it won't keep track of this one.
+// SamePlace reports whether the other PersistentVolume may share the directory, but has a different
+// handle. No PersistentVolume will then have this handle.
 func (e *RetainedError) SamePlace() bool { return e.samePlace }
 
 // ErrDelayed means that a volume can't be deleted yet, because another PersistentVolume with the
@@ -175,10 +170,9 @@ func EventSharedPlace(cause *RetainedError) Event {
 // Deprecated: The deleter has its own events.
 func EventRetained(cause *RetainedError) Event {
 	return Event{
-		Type:   corev1.EventTypeNormal,
-		Reason: "VolumeKept",
-		Message: fmt.Sprintf(
-			"The PersistentVolume is removed and its volume is kept: %v", cause),
+		Type:    corev1.EventTypeNormal,
+		Reason:  "VolumeKept",
+		Message: fmt.Sprintf("The PersistentVolume is removed and its volume is kept: %v", cause),
 	}
 }
 

@@ -41,9 +41,8 @@ func EventProvisioning(claim *corev1.PersistentVolumeClaim) Event {
 	}
 }
 
-// EventInProgress returns the event that --quiet-events records once for a claim that still has no
-// volume. failure is the last error message, if any. calling reports that a CreateVolume call is
-// running.
+// EventInProgress returns the event that --quiet-events records once for a slow claim. failure is
+// the last error message, if any. calling reports that a CreateVolume call is running.
 func EventInProgress(claim *corev1.PersistentVolumeClaim, since time.Duration, failure string, calling bool) Event {
 	state := failure
 	switch {
@@ -72,7 +71,6 @@ func EventFailed(err error) Event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: err.Error()}
 }
 
-// eventRepeatsOutdated explains why a request is repeated for a topology that no longer applies.
 func eventRepeatsOutdated(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
@@ -112,8 +110,6 @@ func eventNotSaved(pvName string, err error) Event {
 	}
 }
 
-// eventBackToRejected explains why a PersistentVolume that the API server has rejected is retried,
-// although its StorageClass has changed since.
 func eventBackToRejected(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
@@ -139,8 +135,7 @@ func EventStuck(driver, volumeName, cause string) Event {
 	}
 }
 
-// eventForgotten returns the Warning for an operation that an administrator has ended. handle is
-// the volume handle, if it is known.
+// eventForgotten is for an operation that an administrator has ended. handle is empty if unknown.
 func eventForgotten(driver, volumeName, handle string) Event {
 	volume := fmt.Sprintf("a volume %q", volumeName)
 	if handle != "" {
@@ -156,8 +151,7 @@ func eventForgotten(driver, volumeName, handle string) Event {
 	}
 }
 
-// EventNotRecorded returns the Warning for a claim that has to wait, because its operation cannot
-// be recorded in a Lease yet.
+// EventNotRecorded returns the Warning for a claim whose operation can't be recorded in a Lease yet.
 func EventNotRecorded(err error) Event {
 	return EventFailed(fmt.Errorf("record the operation in a Lease before CreateVolume is called: %w", err))
 }
@@ -213,8 +207,7 @@ func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) E
 	}
 }
 
-// EventPVNotRemoved returns the Warning for a PersistentVolume that cannot be removed after its
-// volume has been deleted.
+// EventPVNotRemoved returns the Warning for a PersistentVolume that outlasts its deleted volume.
 func EventPVNotRemoved(err error) Event {
 	return Event{
 		Type:    corev1.EventTypeWarning,
@@ -230,7 +223,6 @@ func EventFinalizerNotRemoved(err error) Event {
 		Type:   corev1.EventTypeWarning,
 		Reason: "VolumeFailedDelete",
 		Message: fmt.Sprintf(
-			"The volume is not to be deleted, and the finalizer of the PersistentVolume cannot be removed: %v",
-			err),
+			"The volume is not to be deleted, and the finalizer of the PersistentVolume cannot be removed: %v", err),
 	}
 }

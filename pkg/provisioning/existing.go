@@ -19,8 +19,7 @@ var (
 	ErrExtraVolume = errors.New("the PVC has another volume")
 )
 
-// Translator translates the objects of in-tree volume plugins to CSI and back. It must be safe for
-// concurrent use.
+// Translator translates in-tree volume objects to CSI and back. It must be safe for concurrent use.
 type Translator interface {
 	TranslateClass(inTree string, class *storagev1.StorageClass) (*storagev1.StorageClass, error)
 	TranslateToInTree(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error)
@@ -51,7 +50,6 @@ func HandleOf(driver string, translator Translator) func(pv *corev1.PersistentVo
 			}
 			pv = asCSI
 		}
-
 		if pv.Spec.CSI == nil || pv.Spec.CSI.Driver != driver {
 			return ""
 		}

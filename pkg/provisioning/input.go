@@ -13,8 +13,7 @@ type Input interface{ input() }
 
 // These inputs arrive before the driver is called.
 type (
-	// Planned means that the claim needs a volume, and that the plan, the Secret and the data
-	// source are ready.
+	// Planned means that the claim needs a volume, and its plan, Secret and data source are ready.
 	Planned struct{ Plan *Plan }
 
 	// Ignored means that this driver cannot provision the claim.
@@ -53,30 +52,25 @@ type (
 // These inputs are about CreateVolume calls and their retries.
 type (
 	// Observed means that the claim of an open operation has been read again. An operation is open
-	// once a call has ended without a final answer, so that its volume may exist. An Unsaved
-	// operation gets this input instead of PVRefused if its class has changed, and is then open
-	// again.
+	// once a call has ended without a final answer, so that its volume may exist. If the class of
+	// an Unsaved operation has changed, this input replaces PVRefused and reopens the operation.
 	Observed struct {
 		Standing Standing
-		// Plan is what the claim asks for now. It is nil if the claim doesn't need the volume now,
-		// or if no plan can be made.
+		// Plan is what a Living claim asks for now, or nil if no plan can be made.
 		Plan *Plan
-		// Err is why no plan can be made. It is set only if the recorded request is no longer
-		// wanted either.
+		// Err is why no plan can be made. It is set only if the recorded request is unwanted too.
 		Err          error
 		SelectedNode string
 		// NodeGone reports that SelectedNode does not exist.
 		NodeGone bool
 		// Changed reports that the content of the StorageClass differs from the recorded one. If
-		// the claim still needs the volume, a change of the VolumeAttributesClass or of the
-		// selected node counts too.
+		// Standing is Living, a changed VolumeAttributesClass or selected node counts too.
 		Changed bool
 
 		topology topologyState
 	}
 
-	// Retried means that the Secret and the data source are ready for another call. Its fields have
-	// the same meaning as in PrepareCall, to which it responds.
+	// Retried is the result of a successful PrepareCall, and has the same fields.
 	Retried struct {
 		Plan     *Plan
 		Replaces bool
@@ -114,8 +108,7 @@ type (
 	// Stuck means that the request of an earlier process must not be sent again for now.
 	Stuck struct{ Cause string }
 
-	// OperationEnded means that an administrator has ended the operation, or that another process
-	// has taken it over.
+	// OperationEnded means that an administrator ended the operation, or another process took it over.
 	OperationEnded struct{ ByAdministrator bool }
 
 	// NodeUnset is the result of UnsetNode. Removed is false if the claim no longer named that
@@ -152,15 +145,13 @@ type (
 	// another PersistentVolume, or it is unusable and may hold older data. An orphaned operation
 	// also gets this input if another PersistentVolume has its directory.
 	VolumeInUse struct {
-		// Err is the cause. If outcome.Slow reports true for it, a claim that still needs a volume
-		// becomes Blocked.
+		// Err is the cause. If it is outcome.Slow, a claim that still needs a volume becomes Blocked.
 		Err error
 		// SecretVersion is the resource version of the provisioner Secret, if there is one.
 		SecretVersion string
 	}
 
-	// VolumeExtra means that another process has already created a different volume for the claim,
-	// and has saved its PersistentVolume.
+	// VolumeExtra means that another process has saved a different volume for the claim.
 	VolumeExtra struct{ Err error }
 
 	// VolumeDeleted is the result of DeleteVolume. If Err is not nil, the volume may still exist.
@@ -194,10 +185,9 @@ func (VolumeInUse) input()    {}
 func (VolumeExtra) input()    {}
 func (VolumeDeleted) input()  {}
 
-// Action is something that the controller must do after a step of the state machine. The actions of
-// a step are carried out in order. RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume
-// and UnsetNode have a result, which is the next Input, so each of them is the last action of its
-// step.
+// Action is something that the controller must do after a step of the state machine. Actions are
+// carried out in order. RecordOperation, PrepareCall, CreateVolume, SavePV, DeleteVolume and
+// UnsetNode each have a result, which is the next Input, so they come last in their step.
 //
 //sumtype:decl
 type Action interface{ action() }
@@ -212,8 +202,7 @@ type (
 
 	// EndOperation removes the operation from its Lease.
 	EndOperation struct {
-		// HoldUntil keeps the record in the Lease until that time, which delays the deletion of the
-		// volume. If it is zero, the record is not kept.
+		// HoldUntil, if set, keeps the record until that time, which delays the volume's deletion.
 		HoldUntil time.Time
 	}
 
@@ -227,8 +216,7 @@ type (
 		Changed bool
 	}
 
-	// Report asks the administrator to look for a volume, through the event, a logged error and
-	// metrics.
+	// Report asks the administrator to look for a volume, with an event, a log message and metrics.
 	Report struct {
 		Plan   *Plan
 		Reason ReportReason

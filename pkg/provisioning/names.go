@@ -18,16 +18,14 @@ func (s Settings) ClaimVolumeName(claim *corev1.PersistentVolumeClaim) (string, 
 	return s.VolumeName(claim.UID)
 }
 
-// VolumeName returns the name that a claim's volume gets from the prefix and the claim's UID. Even
-// if a template gives the volume another name, this is the name of the lock that is held while the
-// volume is created.
+// VolumeName returns the name that a volume gets from the prefix and its claim's UID. That is also
+// the name of the lock that is held while the volume is created, even if a template names it.
 func (s Settings) VolumeName(claimUID types.UID) (string, error) {
 	return volume.Name(s.VolumeNamePrefix, s.VolumeNameUUIDLength, claimUID)
 }
 
-// LockNames returns the names of the locks to hold so that the volume of pv isn't being created at
-// the same time. They are the name of pv itself, the lock of the claim that pv was created for, and
-// the lock of the claim that it refers to now.
+// LockNames returns the locks to hold so that the volume of pv isn't being created meanwhile: those
+// of its name, of the claim that it was created for, and of the claim that it refers to now.
 func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	names := []string{pv.Name}
 	uids := []types.UID{volume.UIDIn(pv.Name)}
@@ -43,8 +41,8 @@ func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	return names
 }
 
-// NamedForItsClaim reports whether pv is named for the claim in its claimRef, according to either
-// the current naming flags or other values that they may have had earlier.
+// NamedForItsClaim reports whether the current naming flags, or any earlier values of them, could
+// have produced the name of pv for the claim in its claimRef.
 func (s Settings) NamedForItsClaim(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.ClaimRef != nil && s.isNamedFor(pv.Name, pv.Spec.ClaimRef)
 }
@@ -60,7 +58,6 @@ func (s Settings) HasEarlierName(pv *corev1.PersistentVolume) bool {
 	return ref != nil && !s.hasCurrentName(pv.Name, ref) && volume.NamedAfter(pv.Name, ref.UID)
 }
 
-// hasCurrentName reports whether the current flags produce pvName for the referenced claim.
 func (s Settings) hasCurrentName(pvName string, ref *corev1.ObjectReference) bool {
 	var claim corev1.PersistentVolumeClaim
 	claim.Namespace = ref.Namespace

@@ -16,8 +16,7 @@ type Need int
 const (
 	// NoVolume means that the claim needs no volume until it changes.
 	NoVolume Need = iota
-	// NoVolumeFailed is like NoVolume, but counts as a failed attempt in the metrics that
-	// external-provisioner also has.
+	// NoVolumeFailed is like NoVolume, but counts as a failure in external-provisioner's metrics.
 	NoVolumeFailed
 	// MissingClass means that the claim's StorageClass does not exist.
 	MissingClass
@@ -25,8 +24,7 @@ const (
 	NewVolume
 )
 
-// Candidate is a claim that may need a volume, and for which no CreateVolume operation is in
-// progress.
+// Candidate is a claim that may need a volume, and has no CreateVolume operation in progress.
 type Candidate struct {
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the claim's StorageClass, or nil if it does not exist.
@@ -42,15 +40,14 @@ type needCheck struct {
 	holds func(s Settings, c Candidate) bool
 	// otherwise is the result if the condition does not hold. It defaults to NoVolume.
 	otherwise Need
-	// ignored is the reason with which the claim is then counted as ignored, if it is counted.
+	// ignored, if set, is the reason for the metric of ignored claims in that case.
 	ignored IgnoreReason
 	// cause returns why the condition does not hold.
 	cause func(s Settings, c Candidate) string
 }
 
-// needChecks lists the conditions in order, and each relies on those before it. A claim that fails
-// with NoVolume gets no event and no retry. CONTRIBUTING.md says how to add a condition, and what
-// bypasses them.
+// needChecks lists the conditions in order. Each relies on those before it. A claim that fails with
+// NoVolume gets no event and no retry. CONTRIBUTING.md says how to add one, and what bypasses them.
 var needChecks = []needCheck{
 	{
 		Check: Check{"ClaimUnbound", "the PVC is not bound"},
@@ -121,8 +118,7 @@ type NeedResult struct {
 	Passed int
 	// Cause says why that check failed. It is empty if all checks passed.
 	Cause string
-	// Ignored is the reason for the metric of ignored claims. It is empty if the claim is not
-	// counted there.
+	// Ignored is the reason for the metric of ignored claims, or empty if the claim is not counted.
 	Ignored IgnoreReason
 }
 

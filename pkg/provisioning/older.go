@@ -11,8 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// generatedDigits is the minimum number of digits that suggests that a volume handle contains a
-// generated ID.
+// generatedDigits is how many digits suggest that a volume handle contains a generated ID.
 const generatedDigits = 3
 
 // MayBeOlder reports whether the volume with this handle may have existed before the request,

@@ -25,9 +25,8 @@ type SourcePlace struct {
 	OutOfReach bool
 }
 
-// SourcePlace returns where the data source is. For a clone, that is the node affinity of the
-// source's PersistentVolume. For a snapshot, it is the node in a label of the
-// VolumeSnapshotContent.
+// SourcePlace returns where the data source is: within the node affinity of the PersistentVolume to
+// clone, or on the node that a label of the VolumeSnapshotContent names.
 func (f Facts) SourcePlace() SourcePlace {
 	if f.SourcePV != nil {
 		if where := topology.DescribeAffinity(f.SourcePV.Spec.NodeAffinity); where != "" {
@@ -82,7 +81,6 @@ func (p *Plan) WithSourceNote(err error) error {
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
 }
 
-// aboutSize matches error messages that mention the size of a volume.
 var aboutSize = regexp.MustCompile(`(?i)\b(size|capacity|smaller)\b`)
 
 // mayBeTooSmall reports whether the driver may have refused a clone for being smaller than its

@@ -15,32 +15,25 @@ import (
 )
 
 // Plan holds the CreateVolume request for a PersistentVolumeClaim, and the values for its future
-// PersistentVolume. It contains no Secret values. A plan and the objects that it points to are
-// read-only.
+// PersistentVolume. It has no Secret values. A plan and the objects it points to are read-only.
 type Plan struct {
 	// Claim is the claim that the volume is for.
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the claim's StorageClass, before any translation from an in-tree plugin to CSI.
 	Class *storagev1.StorageClass
-	// ClassDigest is a hash of the content of Class. It is empty if an earlier release recorded the
-	// plan.
+	// ClassDigest is a hash of the content of Class. Plans recorded by earlier releases may lack it.
 	ClassDigest string
-	// Request is the CreateVolume request without secrets. Its name is also the name of the
-	// PersistentVolume.
+	// Request is the CreateVolume request without secrets. The PersistentVolume gets the same name.
 	Request *csi.CreateVolumeRequest
-	// Secrets refers to the Secrets that the class names. The provisioner Secret is read before
-	// each call.
+	// Secrets refers to the class's Secrets. The provisioner Secret is read before each call.
 	Secrets volume.SecretRefs
 
-	// Source is the claim's data source, or zero if it has none. The source gets a finalizer before
-	// the call.
-	Source source.Reference
-	// SourceUID is the UID of the data source.
+	// Source is the claim's data source, or zero if it has none. It gets a finalizer before the call.
+	Source    source.Reference
 	SourceUID types.UID
-	// SourcePlace says where the data source is. It is not included when the plan is recorded in a
-	// Lease.
+	// SourcePlace says where the data source is. It is left out when a Lease records the plan.
 	SourcePlace SourcePlace
-	// SourceBytes is the capacity of the volume to clone, or zero. It is not recorded either.
+	// SourceBytes is the capacity of the volume to clone, or zero. It is left out too.
 	SourceBytes int64
 
 	// FSType is the file system type of the PersistentVolume, if any.
@@ -62,8 +55,7 @@ type Plan struct {
 	// requirement, because the whole requirement was too large to be recorded. It must be computed
 	// again before the request is sent.
 	TopologyReduced bool
-	// Identity identifies the process that made the plan. It becomes a volume attribute of the
-	// PersistentVolume.
+	// Identity identifies the process that made the plan, and becomes a volume attribute.
 	Identity string
 	// PublishReadonly makes a ReadOnlyMany PersistentVolume read-only.
 	PublishReadonly bool
@@ -137,8 +129,7 @@ type Facts struct {
 	// SourceErr is set if the claim's reference to its data source is invalid.
 	SourceErr error
 	// Granted reports that a ReferenceGrant allows the use of Source, or that none is needed.
-	Granted bool
-	// GrantErr is the error from reading the ReferenceGrants.
+	Granted  bool
 	GrantErr error
 	// Snapshot and Content are set if the data source is a VolumeSnapshot.
 	Snapshot *snapv1.VolumeSnapshot
@@ -180,8 +171,7 @@ type planCheck struct {
 	Check
 	// reason classifies the errors of apply for metrics.
 	reason FailureReason
-	// apply returns an error if the condition does not hold. Otherwise it fills in its part of the
-	// plan.
+	// apply fills in its part of the plan, or returns an error if the condition does not hold.
 	apply func(f Facts, s Settings, p *Plan) error
 }
 

@@ -18,8 +18,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// errTooSmall marks a volume that the driver created with less than the requested capacity. Unlike
-// other defects, that needs special handling (see Plan.MayBeImported).
+// errTooSmall marks a returned volume with less than the requested capacity. Unlike other defects,
+// that needs special handling (see Plan.MayBeImported).
 var errTooSmall = errors.New("less than requested capacity")
 
 // NewPV builds the PersistentVolume from the driver's response to the plan's CreateVolume request.
@@ -54,14 +54,12 @@ func (s Settings) NewPV(
 	return inTree, "", nil
 }
 
-// checkVolume returns an error if the volume in the driver's response does not satisfy the request.
-// A capacity of 0 means that it is unknown. The type of the content source is not compared, because
-// some drivers return a different one.
+// checkVolume returns an error if the returned volume does not satisfy the request. A capacity of 0
+// means unknown. The type of the content source is not compared, because some drivers change it.
 func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 	id := vol.GetVolumeId()
 	size := vol.GetCapacityBytes()
 	required := req.GetCapacityRange().GetRequiredBytes()
-
 	switch {
 	case vol == nil:
 		return errors.New("driver returned no volume")
@@ -193,12 +191,9 @@ type erasedError struct{ error }
 
 func (e erasedError) Unwrap() error { return e.error }
 
-// AfterCleanup returns the error for a CreateVolume call whose volume was unusable, after the
-// attempt to delete that volume. unusable is the error from NewPV, and err is the result of the
-// deletion.
-//
-// The outcome is Failed if the volume has been deleted or is kept on purpose. Otherwise it is
-// Background, so that the request is repeated.
+// AfterCleanup returns the error for a CreateVolume call after the attempt to delete its unusable
+// volume. unusable comes from NewPV, and err from the deletion. The outcome is Failed if the volume
+// is deleted or kept on purpose. Otherwise it is Background, so that the request is repeated.
 func AfterCleanup(volumeName string, unusable, err error) error {
 	switch {
 	case err == nil:

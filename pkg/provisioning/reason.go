@@ -33,11 +33,10 @@ const (
 	// ReasonNotRecorded means that the request cannot be recorded in a Lease before the call.
 	ReasonNotRecorded FailureReason = "NotRecorded"
 	// ReasonRebind means that the claim may get the volume of an earlier claim with the same name,
-	// and is waiting for somebody to pick a volume, for a permission, or for its node.
+	// but has to wait, for example for a permission or for somebody to pick a volume.
 	ReasonRebind FailureReason = "NotRebound"
 
-	// ReasonInvalid and the next five reasons classify the errors of CreateVolume by their gRPC
-	// code, as listed in reasonOfCode.
+	// ReasonInvalid and the next five reasons classify the errors of CreateVolume (see reasonOfCode).
 	ReasonInvalid     FailureReason = "InvalidRequest"
 	ReasonNoCapacity  FailureReason = "NoCapacity"
 	ReasonBusy        FailureReason = "Busy"
@@ -47,8 +46,7 @@ const (
 
 	// ReasonBadVolume means that the driver returned a volume that cannot be used.
 	ReasonBadVolume FailureReason = "BadVolume"
-	// ReasonNotSaved means that the volume exists, but the first attempt to save its
-	// PersistentVolume failed.
+	// ReasonNotSaved means that the volume exists, but the first save of its PersistentVolume failed.
 	ReasonNotSaved FailureReason = "NotSaved"
 )
 

@@ -7,12 +7,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// rejectedPV is a PersistentVolume that the API server has rejected, for example because a policy
-// forbids one of its mount options. If the StorageClass then changes, the operation (the
-// CreateVolume calls for one claim) is reopened to try a new request. It remembers the rejected
-// PersistentVolume in case the driver refuses that request.
-//
-// This is kept only in memory. The zero value means that there is nothing to return to.
+// rejectedPV is a PersistentVolume that the API server has rejected, for example because of an
+// admission policy. If its StorageClass then changes, the operation (the CreateVolume calls for one
+// claim) is reopened with a new request, and keeps this in case the driver refuses that. It exists
+// only in memory. The zero value means that there is nothing to return to.
 type rejectedPV struct {
 	plan   *Plan
 	pv     *corev1.PersistentVolume
@@ -40,8 +38,7 @@ func (op Operation) returnsToRejected(in Failed, spacing time.Duration) bool {
 	return in.Deleted || in.Call.Code == codes.AlreadyExists || in.Call.Code == codes.InvalidArgument
 }
 
-// returnToRejected writes the earlier request back to the operation's Lease, and then retries
-// saving its PersistentVolume.
+// returnToRejected records the earlier request in the Lease again, and retries its PersistentVolume.
 func (op Operation) returnToRejected(cause error) (State, []Action) {
 	rejected := op.rejected
 	// The plan keeps the digest of the class that was just tried, so that only a further change of

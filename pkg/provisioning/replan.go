@@ -18,8 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// topologyState says whether the most preferred topology segment of an earlier CreateVolume request
-// still applies.
+// topologyState says whether the preferred topology of an earlier CreateVolume call still applies.
 type topologyState int
 
 const (
@@ -28,12 +27,9 @@ const (
 	topologyOutdated
 )
 
-// Replan plans the CreateVolume request again for a claim whose earlier calls may have created a
-// volume, and returns the result as an input for the state machine. recorded is the plan of those
-// calls. The claim must still need the volume, and its StorageClass must exist.
-//
-// The volume keeps the name in recorded. If that is empty, it gets the name that the flags produce
-// now.
+// Replan plans the CreateVolume request again for a claim whose earlier calls, made with the plan
+// recorded, may have created a volume. The claim must still need the volume, and its StorageClass must
+// exist. The volume keeps its recorded name or, if that is empty, is named by the current flags.
 func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
 	in := Observed{
 		SelectedNode: facts.SelectedNode,
@@ -92,15 +88,13 @@ func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 	return !slices.ContainsFunc(terms, func(t *csi.Topology) bool { return maps.Equal(first, t.GetSegments()) })
 }
 
-// isLocal reports whether the request is for storage that is local to the selected node, and so is
-// lost with that node.
+// isLocal reports whether the request is for storage on the selected node, which is lost with it.
 func (p *Plan) isLocal() bool {
 	return nodelocal.IsSegmentOf(p.FirstTopology(), p.SelectedNode)
 }
 
-// ClassChanged reports whether the content of the class is known to differ from when the plan was
-// made. A class that is gone (nil) doesn't count as changed, because tools delete classes and
-// claims together.
+// ClassChanged reports whether the class is known to have other content than when the plan was
+// made. A class that is gone (nil) doesn't count, because tools delete classes and claims together.
 func (p *Plan) ClassChanged(class *storagev1.StorageClass) bool {
 	return class != nil && p.ClassDigest != "" && p.ClassDigest != classDigest(class)
 }
@@ -136,13 +130,11 @@ func classDigest(class *storagev1.StorageClass) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// requestsDiffer reports whether the driver may treat the two plans as requests for different
-// volumes.
+// requestsDiffer reports whether the driver may treat the plans as requests for different volumes.
 func requestsDiffer(recorded, current *Plan) bool {
 	request := current.Request
 	if recorded.TopologyReduced && maps.Equal(recorded.FirstTopology(), current.FirstTopology()) {
-		// The record has only the first term of its topology requirement, so the other terms can't
-		// be compared.
+		// The record has only the first term of the requirement, so the others can't be compared.
 		request = RequestWith(request, recorded.Request.GetAccessibilityRequirements(), nil)
 	}
 	return !proto.Equal(recorded.Request, request) ||

@@ -10,10 +10,8 @@ import (
 )
 
 // ReportReason says why an administrator is asked to look for a volume in the storage system. The
-// values are used as metric labels, so they are part of the API.
-//
-// Most reports are about an operation, which consists of all CreateVolume calls for one claim. An
-// operation is "orphaned" if its claim no longer needs the volume.
+// values are metric labels, so they are part of the API. Most are about an operation, which consists
+// of all CreateVolume calls for one claim, and is "orphaned" if the claim no longer needs the volume.
 type ReportReason string
 
 const (
@@ -26,11 +24,9 @@ const (
 	// ReportExpired means that an operation was given up: it was orphaned or waiting for too long,
 	// its class has changed, or too many operations are orphaned.
 	ReportExpired ReportReason = "expired"
-	// ReportUnattended means that a volume is kept because another provisioner may have served its
-	// claim.
+	// ReportUnattended means that a volume is kept, as another provisioner may have served its claim.
 	ReportUnattended ReportReason = "unattended"
-	// ReportUnrecorded means that the process has stopped with an orphaned operation that is not
-	// recorded in a Lease.
+	// ReportUnrecorded means that the process stopped with an orphaned operation that is in no Lease.
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained means that the PersistentVolume of an orphaned operation stays, because its
 	// class has the reclaim policy Retain.
@@ -38,16 +34,15 @@ const (
 	// ReportShared means that a volume is kept without a PersistentVolume, because it may have the
 	// directory or the data of another claim, or may be older than its request.
 	ReportShared ReportReason = "shared"
-	// ReportKept means that a volume is kept although its PersistentVolume was deleted, or that a
-	// volume that is too small is kept because its class has the reclaim policy Retain.
+	// ReportKept means that a PersistentVolume without a claim or without the sidecar's finalizer was
+	// deleted and its volume kept, or that a volume is too small and its class specifies Retain.
 	ReportKept ReportReason = "kept"
 	// ReportNoSecret means that DeleteVolume has succeeded without the volume's Secret. Some
 	// drivers then delete nothing.
 	ReportNoSecret ReportReason = "no_secret"
 )
 
-// ErrUnattended explains why a volume is kept if its operation is unattended (see
-// Progress.Unattended).
+// ErrUnattended explains why the volume of an operation with Progress.Unattended is kept.
 var ErrUnattended = errors.New("another provisioner may have served the PVC meanwhile, so the volume may hold data")
 
 // LookFor returns the report for an operation that ends although its volume may exist.
@@ -95,9 +90,8 @@ func adviceForRetained(plan *Plan, handle string) string {
 	return adviceFor(plan, adviceToDelete)
 }
 
-// adviceFor returns the usual advice on how to get rid of the plan's volume. If following it could
-// erase the data of other claims, such as a container that they share, it returns a warning
-// instead.
+// adviceFor returns the usual advice on how to get rid of the plan's volume, or a warning if
+// following it could erase the data of other claims, such as a whole storage container.
 func adviceFor(plan *Plan, usual string) string {
 	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
 		return "Look for it in the storage system, but note that its access point may belong to another cluster"

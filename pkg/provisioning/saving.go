@@ -33,8 +33,7 @@ func (i Instance) onOtherNode(pv *corev1.PersistentVolume) bool {
 	return intree.OnOtherNode(i.Settings, i.Translator, pv, i.Node, i.Topology)
 }
 
-// Owns reports whether pv, which may be nil, has a volume of this driver that is not on another
-// node.
+// Owns reports whether pv, which may be nil, has a volume of this driver that isn't on another node.
 func (i Instance) Owns(pv *corev1.PersistentVolume) bool {
 	return pv != nil && i.handleOf(pv) != "" && !i.onOtherNode(pv)
 }
@@ -47,10 +46,9 @@ func (i Instance) EndsOperation(pv *corev1.PersistentVolume, claim *corev1.Persi
 }
 
 // CompareExisting decides what happens to the volume of pv, which cannot be saved because live
-// already has its name. orphaned reports that the claim no longer needs the volume.
-//
-// It returns PVExists if live is equivalent to pv. Of the other results, only VolumeExtra leads to
-// a deletion, so it requires proof that live has a different volume.
+// already has its name. orphaned reports that the claim no longer needs the volume. The result is
+// PVExists if live is equivalent to pv. Only VolumeExtra leads to a deletion, so it requires proof
+// that live has a different volume.
 func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bool) Input {
 	handle := i.handleOf(pv)
 	liveHandle := i.handleOf(live)
@@ -112,8 +110,7 @@ func (s Unsaved) IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return IsOrphaned(claim) && (!boundToIt || s.Progress.Unattended)
 }
 
-// ToSave returns the PersistentVolume to create. That is s.PV or, if Retains reports true, a copy
-// with the reclaim policy Retain.
+// ToSave returns s.PV or, if Retains reports true, a copy with the reclaim policy Retain.
 func (s Unsaved) ToSave(orphaned bool) *corev1.PersistentVolume {
 	if !s.Retains(orphaned) {
 		return s.PV

@@ -10,8 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Settings are the command-line options and the properties of the driver that apply to all claims.
-// They never change.
+// Settings are the flags and the properties of the driver that apply to all claims. They never change.
 type Settings struct {
 	// Driver is the name of the CSI driver.
 	Driver string
@@ -25,12 +24,10 @@ type Settings struct {
 	// --volume-name-uuid-length). They must have passed volume.CheckNaming.
 	VolumeNamePrefix     string
 	VolumeNameUUIDLength int
-	// VolumeNameTemplate is used instead of the prefix if its Text is not empty. It must have
-	// passed its Check method.
+	// VolumeNameTemplate replaces the prefix if its Text is set. It must have passed its Check method.
 	VolumeNameTemplate volume.NameTemplate
 
-	// DefaultFSType is used if the StorageClass names no file system type (--default-fstype). It
-	// may be empty.
+	// DefaultFSType, if set, applies if the class names no file system type (--default-fstype).
 	DefaultFSType string
 	// ExtraCreateMetadata adds the names of the claim and the PersistentVolume to the parameters
 	// (--extra-create-metadata).
@@ -49,23 +46,22 @@ type Settings struct {
 	PreventModeConversion bool
 	// GrowToSourceSize raises the requested size to that of the data source (--grow-to-source-size).
 	GrowToSourceSize bool
-	// CrossNamespace allows data sources in other namespaces (feature gate
-	// CrossNamespaceVolumeDataSource).
+	// CrossNamespace allows data sources in other namespaces (CrossNamespaceVolumeDataSource gate).
 	CrossNamespace bool
 
 	// StrictTopology requests only the topology of the selected node (--strict-topology).
 	StrictTopology bool
-	// ImmediateTopology requests the topology of the whole cluster for a class with immediate
-	// binding (--immediate-topology).
+	// ImmediateTopology requests the topology of the whole cluster if there is neither a selected
+	// node nor allowedTopologies (--immediate-topology).
 	ImmediateTopology bool
 	// KeepNodeTopology checks allowedTopologies against the labels of the selected node, and
 	// prefers that node's whole topology (--keep-node-topology).
 	KeepNodeTopology bool
 	// TopologyOptional allows a request without topology if the driver is registered without
-	// topology keys (--topology-optional).
+	// topology keys and the class has no allowedTopologies (--topology-optional).
 	TopologyOptional bool
 
-	// DeleteDelay is how long a released volume is kept, unless its StorageClass says otherwise
+	// DeleteDelay is how long a released volume is kept unless its class overrides it
 	// (--delete-delay).
 	DeleteDelay time.Duration
 	// DeletionSecretNamespaces are the namespaces from which Secrets for DeleteVolume may be read

@@ -41,14 +41,11 @@ func (v Volume) SharesData(other Volume) bool {
 }
 
 // CheckUnused must pass before DeleteVolume is called for a volume that has no PersistentVolume. It
-// returns an error if one of the other volumes, which may include unrelated ones, may need the
-// data.
+// returns an error if one of the others, which may include unrelated volumes, may need the data.
+// That is ErrVolumeInUse if the handle or the directory certainly belongs to another volume. Any
+// other error means that the deletion must wait.
 //
-// The error is ErrVolumeInUse if the handle or the directory certainly belongs to another volume.
-// Any other error means that the deletion must wait.
-//
-// The controllers don't call this for a volume that has a PersistentVolume. For that case, see
-// RetainedError.
+// The controllers don't call this for a volume with a PersistentVolume. For that, see RetainedError.
 func CheckUnused(toDelete Volume, others []Volume) (wait error) {
 	if toDelete.PV != nil {
 		return checkSavedUnused(toDelete, others)
@@ -73,10 +70,8 @@ func CheckUnused(toDelete Volume, others []Volume) (wait error) {
 }
 
 // OnOtherNode reports whether pv belongs to another node with --node-deployment, where drivers may
-// use the same handle on each node. local is the topology of node, or nil if it is unknown.
-//
-// This method does not translate an in-tree PersistentVolume, whereas lookup.Reader.OnOtherNode
-// does.
+// use the same handle on each node. local is the topology of node, or nil if it is unknown. Unlike
+// lookup.Reader.OnOtherNode, this does not translate an in-tree PersistentVolume.
 func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
 	// The topology alone isn't conclusive, because an update of the driver may change its keys.
 	if node == "" || s.MadeOn(pv, node) {

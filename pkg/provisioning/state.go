@@ -6,9 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// State is what this process remembers about provisioning the volume of one PersistentVolumeClaim.
-// It is nil if there is nothing to remember. The implementations are the structs below, whose
-// values are treated as immutable.
+// State is what this process remembers about provisioning one PersistentVolumeClaim, or nil if
+// there is nothing to remember. It is one of the structs below, which are treated as immutable.
 //
 //sumtype:decl
 type State interface{ state() }
@@ -21,9 +20,8 @@ type Skipped struct {
 	Populator bool
 }
 
-// Blocked is the state of a claim whose request is infeasible, which means that it can't succeed
-// unless something changes. The claim is retried early if it changes, or if an object that the plan
-// depends on does.
+// Blocked is the state of a claim whose request is infeasible: it can't succeed unless something
+// changes. The claim is retried early if it, or an object that the plan depends on, changes.
 type Blocked struct {
 	Plan *Plan
 	// Until is when the claim is retried even if nothing has changed.
@@ -56,8 +54,7 @@ type Unsaved struct {
 	// Handle is the volume handle that the driver returned. It can't always be read from PV, which
 	// may have been translated to an in-tree volume source.
 	Handle string
-	// RefusedSince is when the API server first refused PV after the claim was deleted. It is zero
-	// if that hasn't happened.
+	// RefusedSince is when the API server first refused PV after the claim was deleted, if it has.
 	RefusedSince time.Time
 
 	// failedDeletes counts the failed DeleteVolume calls.
@@ -76,8 +73,7 @@ type AwaitingNode struct {
 	Node  string
 }
 
-// Saved is the state of a claim whose PersistentVolume has been created, until the claim is seen to
-// be bound or deleted.
+// Saved is the state of a claim that has its PersistentVolume, until it is seen bound or deleted.
 type Saved struct {
 	Claim *corev1.PersistentVolumeClaim
 	// PV is the name of the PersistentVolume.
@@ -97,16 +93,13 @@ func (Saved) state()        {}
 type Operation struct {
 	Plan  *Plan
 	Calls Calls
-	// Recorded reports that the operation is stored in a Lease, so that a later process can
-	// continue it.
+	// Recorded reports that a Lease stores the operation, so that a later process can continue it.
 	Recorded bool
 	// Recovered reports that an earlier process started the operation.
 	Recovered bool
-	// BusySince is when the driver began to answer that it is busy. Any other answer resets it to
-	// zero.
+	// BusySince is when the driver began to answer that it is busy. Any other answer resets it.
 	BusySince time.Time
-	// ReportedAt is when an event last said that the operation cannot be continued. It is zero if
-	// there was no such event.
+	// ReportedAt is when an event last said that the operation cannot be continued, if one has.
 	ReportedAt time.Time
 	// Progress is the status that is stored in the Lease.
 	Progress Progress
@@ -130,8 +123,7 @@ type Operation struct {
 	// any. The operation may return to it.
 	rejected rejectedPV
 
-	// topologySeen reports that this process has compared the topology of the request with the
-	// topology of the cluster.
+	// topologySeen reports that this process has compared the request's topology with the cluster's.
 	topologySeen bool
 }
 

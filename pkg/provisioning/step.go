@@ -7,19 +7,16 @@ import (
 )
 
 const (
-	// reportStuckEvery is the minimum interval between events about an operation that cannot be
-	// continued.
+	// reportStuckEvery is the minimum interval between events about an operation that can't continue.
 	reportStuckEvery = 5 * time.Minute
-	// refusedFor is how long the API server must keep refusing the PersistentVolume of a deleted
+	// refusedFor is how long the API server must refuse the valid PersistentVolume of a deleted
 	// claim before its volume is deleted. The cause may be temporary, such as missing permissions.
-	// This wait doesn't apply to an invalid PersistentVolume.
 	refusedFor = time.Minute
 )
 
 // Machine is the state machine that takes a PersistentVolumeClaim through its operation: all
-// CreateVolume calls for the claim, until its PersistentVolume exists. The operation is recorded in
-// a Lease, so that it survives a crash. A Machine holds only configuration, and the caller keeps
-// the state of each claim.
+// CreateVolume calls for the claim, until its PersistentVolume exists. A Lease records the
+// operation in case of a crash. Machine holds only configuration, and the caller keeps the states.
 type Machine struct {
 	// Driver is the name of the driver, for use in events.
 	Driver string
@@ -30,8 +27,7 @@ type Machine struct {
 	CreateTimeout func(*csi.CreateVolumeRequest) time.Duration
 }
 
-// Step returns the next state, and the actions to carry out in order. ARCHITECTURE.md has a diagram
-// of the transitions.
+// Step returns the next state, and the actions to carry out in order. ARCHITECTURE.md has a diagram.
 func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 	switch s := s.(type) {
 	case Beginning:
@@ -107,8 +103,7 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 		// The driver was not called, so no volume exists and the next attempt starts afresh.
 		return nil, []Action{WithdrawOperation{}, Requeue{}}
 	case Recovered:
-		// The earlier process's operation replaces this one, because only it may have created a
-		// volume.
+		// The earlier process's operation replaces this one, as only it may have created a volume.
 		return m.recovered(in, now)
 	}
 	return s, nil

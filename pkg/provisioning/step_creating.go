@@ -12,17 +12,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// stepCreating handles an input while a CreateVolume call is running or about to be sent.
-//
-// All calls for one claim form an operation, which is recorded in a Lease. The operation is "open"
-// once a call has ended without a final answer, so that a volume may exist. It is "orphaned" if the
-// claim no longer needs that volume.
+// stepCreating handles an input while a CreateVolume call is running or about to be sent. The calls
+// for one claim form an operation. It is "open" once a call has ended without a final answer, so
+// that a volume may exist, and "orphaned" if the claim no longer needs that volume.
 func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Action) {
 	op := s.Operation
 	switch in := in.(type) {
 	case Recorded:
-		// The record is up to date or cannot be written, so the next call of the open operation
-		// follows.
+		// The record is up to date or cannot be written, so the next call follows.
 		s.Recorded = !in.Unprotected
 		return s, []Action{CreateVolume{}}
 	case Withdrawn:
@@ -45,8 +42,7 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 		// As with VolumeInUse, but no claim is left to get a Warning, so the volume is reported.
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
-		// After a panic, it is unknown whether the call was sent, so it is treated like a call that
-		// got no response.
+		// After a panic, the call may have been sent, so it counts as one that got no response.
 		op.Calls = unknownCalls(now)
 		op.Progress.Open = true
 		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
@@ -139,9 +135,8 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 
 	switch {
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
-		// The selected node cannot get the volume, so the scheduler must choose another one. This
-		// comes first, because a request that is invalid on one node may be valid on the node of its
-		// source.
+		// The selected node cannot get the volume, so the scheduler must choose another. This comes
+		// first, because a request that is invalid on one node may be valid on its source's node.
 		return AwaitingNode{Claim: in.Claim, Node: node},
 			append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
 	case outcome.Slow(in.Err) && plan != nil:

@@ -16,14 +16,12 @@ import (
 // "open" once a call has ended without a final answer, such as after a timeout. Its volume may then
 // exist, and only a response reveals the handle, so the request is repeated within these limits.
 const (
-	// maxIdle is how long an operation continues while its claim no longer needs the volume, or is
-	// waiting for a node.
+	// maxIdle is how long an operation lasts while its claim needs no volume or waits for a node.
 	maxIdle = 24 * time.Hour
 	// maxRequestAge is how long a request is repeated even if a new one would differ.
 	maxRequestAge = time.Hour
-	// maxTakeoverDelay caps the wait before the request of another pod is repeated. A driver that
-	// looks up a name before it creates a volume needs that time to see the volume from that pod's
-	// last call.
+	// maxTakeoverDelay caps the wait before another pod's request is repeated. A driver that looks
+	// up a name before creating it needs that time to see the volume from that pod's last call.
 	maxTakeoverDelay = 15 * time.Second
 )
 
@@ -39,8 +37,7 @@ type Progress struct {
 	CutOff bool `json:"cutOff,omitempty"`
 	// Replaced reports that the current request differs from an earlier one.
 	Replaced bool `json:"replaced,omitempty"`
-	// ClassReplaced reports that an earlier request was for a different version of the StorageClass
-	// or the VolumeAttributesClass.
+	// ClassReplaced reports that the StorageClass or VolumeAttributesClass was among the differences.
 	ClassReplaced bool `json:"classReplaced,omitempty"`
 	// TopologyReplaced reports that an earlier request preferred a different topology.
 	TopologyReplaced bool `json:"topologyReplaced,omitempty"`
@@ -71,8 +68,7 @@ func (p Progress) withUnsavedVolume() Progress {
 // Takeover describes how this process took over an operation from an earlier process.
 type Takeover struct {
 	At time.Time
-	// OtherPod reports that the earlier process ran in another pod, and so called another instance
-	// of the driver.
+	// OtherPod reports that the earlier process ran in another pod, with its own driver instance.
 	OtherPod bool
 	// CutOffAt is when a call of that process is assumed to have ended without a response. It is
 	// zero if there was no such call.
@@ -92,9 +88,8 @@ const (
 	Orphaned
 )
 
-// IsOrphaned reports whether the claim is gone (nil), is being deleted, or is bound. That is true
-// for every healthy, bound claim: what is orphaned is not the claim, but any operation that it
-// still has.
+// IsOrphaned reports whether the claim is gone (nil), is being deleted, or is bound. That is true for
+// every healthy, bound claim: what is orphaned is not the claim, but any operation it still has.
 func IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != ""
 }
@@ -118,7 +113,6 @@ func StandingOf(
 	return Living
 }
 
-// stepUncertain handles an input between two calls of an open operation.
 func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Observed:
@@ -200,10 +194,9 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 		op.notBefore = delayEnds
 	}
 	// If the driver has responded to every call, as it does during an outage of its backend, the
-	// next call probably starts the restore. A snapshotter that has restarted along with this
-	// process may be about to delete the snapshot, and some drivers no longer find a volume once
-	// its source is gone. Nobody is waiting for an orphaned operation, so it lets the snapshotter
-	// go first.
+	// next call probably starts the restore. A snapshotter that has restarted too may be about to
+	// delete the snapshot, and some drivers no longer find a volume once its source is gone. Nobody
+	// is waiting for an orphaned operation, so it lets the snapshotter go first.
 	respondedToAll := in.Progress.Open && !in.Progress.CutOff
 	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
 		op.orphanNotBefore = delayEnds
@@ -278,17 +271,14 @@ func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.T
 	return []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
 }
 
-// takeoverDelay returns how much longer the first call after a takeover has to wait.
-// Machine.recovered sets the times.
+// takeoverDelay returns how much longer the first call after Machine.recovered has to wait.
 func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duration {
 	switch {
 	case now.Before(op.notBefore):
-		// The driver needs time to see the volume of another pod's last call, or it could create a
-		// second.
+		// The driver needs time to see the volume of another pod's last call, or may create a second.
 		return op.notBefore.Sub(now)
 	case standing == Orphaned && now.Before(op.orphanNotBefore):
-		// An orphaned restore lets the snapshotter go first, which may be about to delete the
-		// snapshot.
+		// An orphaned restore waits for the snapshotter, which may be about to delete the snapshot.
 		return op.orphanNotBefore.Sub(now)
 	}
 	return 0
@@ -308,15 +298,13 @@ func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Ti
 	case !op.repeatUntil.IsZero():
 		// The topology was outdated before, and the time limit is not prolonged.
 	case op.Recovered && !op.topologySeen:
-		// The topology was already outdated at the takeover, so the limit is short. Operators
-		// restart external-provisioner to free such a claim, because that makes it forget the
-		// topology.
+		// The topology was already outdated at the takeover, so the limit is short. To free such a
+		// claim, operators restart external-provisioner, which then forgets the topology.
 		op.repeatUntil = now.Add(spacingsToSettle * spacing)
 	default:
 		// The topology has just become outdated. The driver gets time to finish the volume there.
 		op.repeatUntil = now.Add(maxRequestAge)
 	}
-
 	op.topologySeen = true
 	return op
 }
@@ -423,7 +411,6 @@ func (s Settings) SecretsChanged(
 	if claim != nil {
 		names.ClaimAnnotations = claim.Annotations
 	}
-
 	ref, err := secret.Resolve(secret.Provisioner, translated.Parameters, names)
 	switch {
 	case err != nil:

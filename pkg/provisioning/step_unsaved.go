@@ -9,12 +9,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// stepUnsaved handles an input after the driver has created a volume, while its PersistentVolume is
-// not saved in the API server yet.
-//
-// The work for one claim is called an operation, and is recorded in a Lease. It is "orphaned" if
-// the claim no longer needs the volume. To report a volume is to ask the administrator to look at
-// it.
+// stepUnsaved handles an input after the driver has created a volume, until its PersistentVolume is
+// saved. The work for one claim is an operation, which is "orphaned" if the claim no longer needs
+// the volume. To report a volume is to ask the administrator to look for it.
 func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case PVExists:
@@ -34,8 +31,7 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		// The volume may have somebody else's data, so it is neither saved nor deleted.
 		return m.withheld(s.Plan, in, now)
 	case VolumeExtra:
-		// The claim has another volume, so this one is deleted. The time limit for orphaned
-		// operations applies to the deletion.
+		// The claim has another volume, so this one is deleted, within the time limit for orphans.
 		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
@@ -59,7 +55,6 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	return s, nil
 }
 
-// saved returns the actions that end an operation whose PersistentVolume has been saved.
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	switch {
 	case in.Retained:
@@ -82,9 +77,8 @@ func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	return append(actions, ReleaseSource{s.Plan})
 }
 
-// refused handles a PersistentVolume that the API server does not accept. Saving is retried while
-// the claim needs the volume. If the claim is deleted and the reclaim policy is Delete, the volume
-// is eventually deleted instead.
+// refused handles a PersistentVolume that the API server does not accept. Saving is retried, but if
+// the claim is deleted and the reclaim policy is Delete, the volume is eventually discarded.
 func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
 	s.Progress = s.Progress.withUnsavedVolume()
 	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
@@ -103,8 +97,7 @@ func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Actio
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
 }
 
-// discard deletes a volume that won't get a PersistentVolume, as soon as that is safe. cause is why
-// it won't get one.
+// discard deletes or reports a volume that won't get a PersistentVolume because of cause.
 func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time.Time) (State, []Action) {
 	next := Action(deletion)
 	switch until := m.holdUntil(s.Operation); {

@@ -5,8 +5,7 @@ import (
 	"unicode/utf8"
 )
 
-// MaxEventBytes is the maximum length of an event's message, according to the Kubernetes API
-// conventions.
+// MaxEventBytes is the longest event message that the Kubernetes API conventions allow.
 const MaxEventBytes = 1024
 
 const ellipsis = "..."

@@ -13,9 +13,9 @@ const AnnDeleteDelay = "provisioner.storage.kubernetes.io/delete-delay"
 // delay, such as "Pod,DataUpload,ReplicationSource".
 const AnnTemporaryOwners = "provisioner.storage.kubernetes.io/temporary-owners"
 
-// AnnTemporary on a PV is the UID of its PVC, if that PVC's controller is listed in
-// AnnTemporaryOwners. While claimRef has that UID, the volume has no delete delay. Remove the
-// annotation to protect the volume.
+// AnnTemporary on a PV is the UID of its PVC, if AnnTemporaryOwners lists the kind of that PVC's
+// controller. While claimRef has that UID, the volume has no delete delay. Remove the annotation to
+// protect the volume.
 const AnnTemporary = "provisioner.storage.kubernetes.io/temporary"
 
 // AnnDirectory on an EFS PV records a directory that other PVCs can get too, as FILESYSTEM:/PATH.

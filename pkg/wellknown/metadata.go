@@ -74,8 +74,7 @@ const (
 	LabelDriverName = "csi.storage.k8s.io/drivername"
 	// LabelManagedBy is the instance that manages the object.
 	LabelManagedBy = "csi.storage.k8s.io/managed-by"
-	// ManagedByBase is the value of LabelManagedBy. With --node-deployment, it is only the first
-	// part of the value, and the node follows.
+	// ManagedByBase is the value of LabelManagedBy or, with --node-deployment, its first part.
 	ManagedByBase = "external-provisioner"
 )
 
@@ -94,7 +93,8 @@ const (
 	LabelOperationsNode = "provisioner.storage.kubernetes.io/operations-node"
 )
 
-// EventComponent is the source component of events that aren't attributed to the driver.
+// EventComponent is the source component of events, except those that are attributed to the driver
+// or to leader election.
 const EventComponent = "external-provisioner"
 
 // Kinds and groups of data sources.

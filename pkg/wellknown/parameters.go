@@ -50,6 +50,5 @@ const (
 	ParamClaimLabelPrefix      = ReservedPrefix + "pvc/labels/"
 )
 
-// AttributeIdentity is the key of the volume attribute that identifies the process that created a
-// PersistentVolume.
+// AttributeIdentity is the volume attribute that identifies the process that created a PV.
 const AttributeIdentity = "storage.kubernetes.io/csiProvisionerIdentity"
