@@ -14,36 +14,48 @@ import (
 const (
 	// clockMargin is the tolerated difference between the clocks of two processes.
 	clockMargin = 30 * time.Second
-	// unattendedAfter is the time without a write after which another provisioner may have served the claim of a record.
+	// unattendedAfter is how long a record can go unwritten before it counts as unattended, which
+	// means that another provisioner may have served its claim in the meantime.
 	unattendedAfter = 15 * time.Minute
 )
 
-// leaseState is the state of a Lease that this process did not write.
+// leaseState says what this process may do with an operation Lease that it didn't write. Such a
+// Lease can hold a record of an unfinished CreateVolume operation, whose request can be replayed
+// (sent again).
 type leaseState int
 
 const (
-	leaseFree       leaseState = iota // no holder, no operation
-	leaseAbandoned                    // the process that held its operation has ended
-	leaseForgotten                    // an administrator ended its operation
-	leaseHeld                         // another process holds it
-	leaseForeign                      // it belongs to another driver or node
-	leaseUnreadable                   // the process that held its operation has ended, and the operation cannot be replayed
+	// leaseFree means that the Lease contains no operation and can be reused.
+	leaseFree leaseState = iota
+	// leaseAbandoned means that the Lease contains an operation whose process has ended.
+	leaseAbandoned
+	// leaseForgotten means that an administrator has ended the operation in the Lease.
+	leaseForgotten
+	// leaseHeld means that another process holds the Lease.
+	leaseHeld
+	// leaseForeign means that the Lease belongs to another driver or node.
+	leaseForeign
+	// leaseUnreadable is like leaseAbandoned, except that the operation can't be replayed.
+	leaseUnreadable
 )
 
-// classify returns the state of the Lease and, if it is held or abandoned, the operation that can be replayed. since is
-// when this process first read this version of the Lease. The error is set for leaseUnreadable.
-func (c *Config) classify(lease *coordinationv1.Lease, now, since time.Time) (leaseState, *Operation, error) {
+// classify returns the state of the Lease. For a held or abandoned Lease it also returns the
+// operation, if that can be replayed, and for an unreadable Lease it returns the error. firstSeen
+// is when this process first read this version of the Lease.
+func (c *Config) classify(lease *coordinationv1.Lease, now, firstSeen time.Time) (leaseState, *Operation, error) {
 	if !c.names().owns(lease) {
 		return leaseForeign, nil, nil
 	}
+
 	forgotten := lease.Annotations[wellknown.AnnForgetOperation] == "true"
 	var replayable *Operation
 	op, err := c.names().decode(lease)
 	if err == nil && !forgotten {
 		replayable = &op
 	}
+
 	switch {
-	case !c.mayTakeOver(lease, now, since):
+	case !c.mayTakeOver(lease, now, firstSeen):
 		return leaseHeld, replayable, nil
 	case lease.Annotations[wellknown.AnnOperation] == "":
 		return leaseFree, nil, nil
@@ -55,10 +67,11 @@ func (c *Config) classify(lease *coordinationv1.Lease, now, since time.Time) (le
 	return leaseAbandoned, replayable, nil
 }
 
-// isUntaken reports whether no other process has written the Lease since the known version, which may be nil. Renewals and
-// changes by users do not count.
+// isUntaken reports whether no other process has taken the Lease since this process saw the known
+// version, which may be nil. Renewals and changes by users don't count.
 func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
-	if known == nil { // the answer to a create may have been lost
+	if known == nil {
+		// This process may have created the Lease without receiving the response.
 		return holderOf(live) == c.Identity
 	}
 	if known.UID != live.UID {
@@ -68,7 +81,9 @@ func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
 	return holderOf(live) == c.Identity || holderOf(live) == holderOf(known) && sameOperation
 }
 
-// takeOver returns the operation in the Lease with what the Lease tells about its last holder.
+// takeOver returns op with what its Lease shows about the previous holder: whether the record was
+// unattended, whether the holder ran in another pod, and when its call may have been cut off, which
+// means that it ended before the driver responded.
 func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Time) Operation {
 	var written time.Time
 	if lease.Spec.RenewTime != nil {
@@ -77,14 +92,18 @@ func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Ti
 	if now.Sub(written) >= unattendedAfter || c.ForeignLeaderSince != nil && c.ForeignLeaderSince(written) {
 		op.Progress.Unattended = true
 	}
+
 	last, hasStatus := readStatus(lease, op.Claim.UID)
 	samePod := c.SamePod != nil && c.SamePod(cmp.Or(holderOf(lease), last.LeftBy))
 	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
 	switch {
 	case last.CutOff:
+		// A call was cut off at an unknown time, so assume the latest possible one.
 	case holderOf(lease) == "" && last.LeftBy != "":
+		// The holder shut down gracefully, when none of its calls was running.
 		op.Takeover.CutOffAt = time.Time{}
-	case hasStatus && !last.Open && samePod: // the only call followed a write, whose time is by our own clock
+	case hasStatus && !last.Open && samePod:
+		// The only call followed a write of the Lease, whose time comes from this pod's clock.
 		op.Takeover.CutOffAt = written
 	}
 	return op
@@ -95,7 +114,7 @@ func (n names) decode(lease *coordinationv1.Lease) (Operation, error) {
 	return n.decodeWith(Reader{}, lease)
 }
 
-// decodeWith is like decode, with the limit of a Reader.
+// decodeWith is like decode, but applies the size limit of the Reader.
 func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation, error) {
 	op, err := reader.operationIn(lease)
 	switch {
@@ -106,26 +125,30 @@ func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation
 	case op.Node != n.node:
 		return Operation{}, fmt.Errorf("the operation belongs to node %q, not to %q", op.Node, n.node)
 	}
+
 	last, _ := readStatus(lease, op.Claim.UID)
 	op.ClassDigest = last.ClassDigest
 	op.Progress = last.Progress
 	return op, nil
 }
 
-// mayTakeOver reports whether no other process holds the Lease, or its holder has stopped renewing it.
+// mayTakeOver reports whether no other process holds the Lease, or its holder has stopped renewing
+// it.
 //
-// A leader need not wait: the calls of its predecessor have ended before the leader lease was free. Others wait for the
-// expiry: by the time in the Lease, with a margin for the holder's clock, or by a version that has stayed unchanged for
-// the duration. If the holder lives after all, both ask for the same volume name, and its next write of the Lease
-// conflicts and tells it ErrLost.
-func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, since time.Time) bool {
+// A leader doesn't have to wait, because the calls of its predecessor ended before the leader Lease
+// became free. Other processes wait until the Lease expires, either by its renewTime plus a margin
+// for the holder's clock, or because it has stayed unchanged for its whole duration. If the holder
+// is still alive after all, both processes request the same volume name. The holder's next write of
+// the Lease then conflicts, and it gets ErrLost.
+func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, firstSeen time.Time) bool {
 	holder := holderOf(lease)
 	if c.Exclusive || holder == "" || holder == c.Identity || (c.SamePod != nil && c.SamePod(holder)) {
 		return true
 	}
 	if lease.Spec.LeaseDurationSeconds == nil || lease.Spec.RenewTime == nil {
-		return true // not written by this program
+		return true // This program always sets both fields.
 	}
+
 	duration := time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second
-	return now.After(lease.Spec.RenewTime.Add(duration+clockMargin)) || now.Sub(since) > duration
+	return now.After(lease.Spec.RenewTime.Add(duration+clockMargin)) || now.Sub(firstSeen) > duration
 }

@@ -21,15 +21,17 @@ import (
 )
 
 const (
-	// maxTopologyBytes is the length of the JSON of a topology requirement above which it is reduced.
+	// maxTopologyBytes is the JSON length above which a topology requirement is reduced to one
+	// term.
 	maxTopologyBytes = 8 << 10
 	// compressAbove is the length of the JSON of a request above which it is compressed. etcd stores the
 	// whole record again at each renewal, and a topology requirement is most of it.
 	compressAbove = 2 << 10
-	// maxBytes bounds the JSON of an operation. All annotations of an object share 256 KiB; the rest is for other annotations.
+	// maxBytes limits the JSON of an operation. All annotations of an object share 256 KiB, so this
+	// leaves room for the others.
 	maxBytes = 240 << 10
-	// maxRequestBytes bounds the JSON of a decompressed request. By default gRPC sends at most 4 MiB, and the JSON may be a few
-	// times as long.
+	// maxRequestBytes limits the JSON of a decompressed request. By default, a gRPC message has at
+	// most 4 MiB, and its JSON may be a few times as long.
 	maxRequestBytes = 16 << 20
 )
 
@@ -38,18 +40,19 @@ var (
 	errTooLarge = errors.New("the operation is too large for an annotation")
 	// errLongRequest means that a compressed request expands to more than the limit.
 	errLongRequest = errors.New("the request is too long")
-	// ErrOtherLease means that the operation was written to another Lease. This one is a copy, for instance from a backup: the
-	// operation may have ended long ago, or belong to another cluster.
+	// ErrOtherLease means that the operation was written to a Lease with another UID, so this Lease
+	// is a copy, for example from a backup. The operation may have ended long ago, or belong to
+	// another cluster.
 	ErrOtherLease = errors.New("the operation was written into a Lease with another UID")
 )
 
-// header holds the fields that every version has.
+// header holds the fields that every version of the JSON format has.
 type header struct {
 	Version  int       `json:"version"`
 	LeaseUID types.UID `json:"leaseUID"`
 }
 
-// wire is the JSON format, version 1.
+// wire is version 1 of the JSON format in which an Operation is stored in an annotation of a Lease.
 type wire struct {
 	header
 	Operation
@@ -70,8 +73,10 @@ type secretRefs struct {
 	ControllerModify  *corev1.SecretReference `json:"controllerModify,omitempty"`
 }
 
-// Encode returns the operation as JSON for the Lease with that UID. The same operation always gives the same text. A long topology
-// requirement is reduced. It returns an error if the operation is too large for an annotation or the request is not valid UTF-8.
+// Encode returns the operation as JSON for the Lease with the given UID. The same operation always
+// results in the same text. A long topology requirement is reduced to its first term. Encode
+// returns an error if the operation is too large for an annotation, or if the request isn't valid
+// UTF-8.
 func Encode(op Operation, lease types.UID) (string, error) {
 	requirement := op.Request.GetAccessibilityRequirements()
 	if isLong(requirement) {
@@ -83,7 +88,12 @@ func Encode(op Operation, lease types.UID) (string, error) {
 		return "", fmt.Errorf("encode the CreateVolume request: %w", err)
 	}
 
-	w := wire{header: header{Version: Version, LeaseUID: lease}, Operation: op, Secrets: secretRefs(op.Secrets), Request: request}
+	stored := wire{
+		header:    header{Version: Version, LeaseUID: lease},
+		Operation: op,
+		Secrets:   secretRefs(op.Secrets),
+		Request:   request,
+	}
 	if len(request) > compressAbove {
 		compressed, err := compress(request)
 		if err != nil {
@@ -91,12 +101,12 @@ func Encode(op Operation, lease types.UID) (string, error) {
 		}
 		// Base64 makes random text, such as keys, longer than it was.
 		if base64.StdEncoding.EncodedLen(len(compressed)) < len(request) {
-			w.Request = nil
-			w.Compressed = compressed
+			stored.Request = nil
+			stored.Compressed = compressed
 		}
 	}
 
-	text, err := json.Marshal(w)
+	text, err := json.Marshal(stored)
 	if err != nil {
 		return "", fmt.Errorf("encode the operation: %w", err)
 	}
@@ -106,8 +116,8 @@ func Encode(op Operation, lease types.UID) (string, error) {
 	return string(text), nil
 }
 
-// isLong reports whether the JSON of the requirement has more than about maxTopologyBytes. It reads no more terms than that takes, because
-// a requirement may have two for each node.
+// isLong reports whether the JSON of the requirement is longer than about maxTopologyBytes. It
+// stops as soon as it knows, because a requirement can have two terms for each node.
 func isLong(r *csi.TopologyRequirement) bool {
 	size := 0
 	for _, terms := range [][]*csi.Topology{r.GetRequisite(), r.GetPreferred()} {
@@ -124,7 +134,8 @@ func isLong(r *csi.TopologyRequirement) bool {
 	return false
 }
 
-// firstTerm returns a requirement with only the first preferred term or, if no term is preferred, the first requisite one.
+// firstTerm returns a requirement with only the first preferred term or, if no term is preferred,
+// the first requisite term.
 func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
 	terms := r.GetPreferred()
 	if len(terms) == 0 {
@@ -133,12 +144,13 @@ func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
 	return &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
-// Decode is the reverse of Encode. The error is ErrOtherLease if the text was written for a Lease with another UID.
+// Decode is the reverse of Encode. It returns ErrOtherLease if the text was written for a Lease
+// with another UID.
 func Decode(text string, lease types.UID) (Operation, error) {
 	return Reader{}.decode(text, lease)
 }
 
-// decode is like Decode, but returns an operation without a Request if that exceeds the Reader's limit.
+// decode is like Decode, but omits the Request if it exceeds the Reader's limit.
 func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 	var h header
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
@@ -146,21 +158,23 @@ func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 	}
 	switch {
 	case h.Version != Version:
-		return Operation{}, fmt.Errorf("unknown version %d of the operation, this program supports version %d", h.Version, Version)
+		return Operation{}, fmt.Errorf("unknown version %d of the operation, this program supports version %d",
+			h.Version, Version)
 	case h.LeaseUID != lease:
 		return Operation{}, fmt.Errorf("%w: %q, this Lease has %q", ErrOtherLease, h.LeaseUID, lease)
 	}
-	var w wire
-	if err := unmarshalStrict([]byte(text), &w); err != nil {
+
+	var stored wire
+	if err := unmarshalStrict([]byte(text), &stored); err != nil {
 		return Operation{}, fmt.Errorf("decode the operation: %w", err)
 	}
-	op := w.Operation
-	op.Secrets = volume.SecretRefs(w.Secrets)
+	op := stored.Operation
+	op.Secrets = volume.SecretRefs(stored.Secrets)
 
-	request := []byte(w.Request)
+	request := []byte(stored.Request)
 	var err error
-	if w.Compressed != nil {
-		request, err = decompress(w.Compressed, cmp.Or(r.MaxRequestBytes, maxRequestBytes))
+	if stored.Compressed != nil {
+		request, err = decompress(stored.Compressed, cmp.Or(r.MaxRequestBytes, maxRequestBytes))
 	}
 	if errors.Is(err, errLongRequest) && r.MaxRequestBytes > 0 {
 		return op, op.validate()
@@ -168,6 +182,7 @@ func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 	if err != nil {
 		return Operation{}, fmt.Errorf("decompress the CreateVolume request: %w", err)
 	}
+
 	if op.Request, err = unmarshalRequest(request); err != nil {
 		return Operation{}, fmt.Errorf("decode the CreateVolume request: %w", err)
 	}
@@ -178,7 +193,8 @@ func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 func (op Operation) validate() error {
 	var errs []error
 	for _, field := range []struct {
-		name, value string
+		name  string
+		value string
 	}{
 		{"driver", op.Driver},
 		{"claim.namespace", op.Claim.Namespace},
@@ -193,13 +209,15 @@ func (op Operation) validate() error {
 			errs = append(errs, fmt.Errorf("the operation has no %s", field.name))
 		}
 	}
+
 	if op.Request != nil && op.Request.GetName() != op.VolumeName {
-		errs = append(errs, fmt.Errorf("the request is for volume %q, the operation for volume %q", op.Request.GetName(), op.VolumeName))
+		errs = append(errs, fmt.Errorf("the request is for volume %q, the operation for volume %q",
+			op.Request.GetName(), op.VolumeName))
 	}
 	return errors.Join(errs...)
 }
 
-// compressors has idle writers, each of which takes about a megabyte.
+// compressors holds idle gzip writers for reuse, because each takes about a megabyte.
 var compressors sync.Pool
 
 func compress(text []byte) ([]byte, error) {
@@ -235,8 +253,8 @@ func decompress(data []byte, limit int) ([]byte, error) {
 	return text, nil
 }
 
-// MarshalRequest returns the request as JSON without its secrets. The same request always gives the same text. It returns
-// an error if a string is not valid UTF-8.
+// MarshalRequest returns the request as JSON without its secrets. The same request always results
+// in the same text. It returns an error if a string isn't valid UTF-8.
 func MarshalRequest(req *csi.CreateVolumeRequest) ([]byte, error) {
 	return marshalRequest(req, req.GetAccessibilityRequirements())
 }
@@ -246,12 +264,15 @@ func marshalRequest(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequi
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(json.RawMessage(text)) // protojson varies its white space on purpose
+	// protojson varies its white space on purpose, and json.Marshal removes it.
+	return json.Marshal(json.RawMessage(text))
 }
 
 // marshalQuickly returns the same text as marshalRequest. The requirement is most of a request, and
 // encoding/json is several times as fast for it as protojson.
 func marshalQuickly(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement) ([]byte, error) {
+	// The requirement can simply be appended only if protojson would write it after other fields,
+	// and write nothing after it.
 	isLastOfSeveralFields := requirement != nil && req.GetName() != "" && len(req.GetMutableParameters()) == 0
 	if !isLastOfSeveralFields {
 		return marshalRequest(req, requirement)
@@ -277,7 +298,8 @@ func unmarshalRequest(text []byte) (*csi.CreateVolumeRequest, error) {
 	return req, nil
 }
 
-// unmarshalStrict returns an error for unknown fields: without them the operation would be another one.
+// unmarshalStrict returns an error for unknown fields, because dropping them would change the
+// operation.
 func unmarshalStrict(text []byte, into *wire) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

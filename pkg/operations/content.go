@@ -15,31 +15,36 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// placeholderUID is as long as the UIDs of an API server.
+// placeholderUID stands for the UID of the Lease in an encoded operation until a Lease is chosen.
+// It is as long as a real UID.
 const placeholderUID = types.UID("00000000-0000-0000-0000-000000000000")
 
-// maxCreateDelay is the longest time between renewTime and the creation of a Lease that is no copy.
+// maxCreateDelay is the largest difference between renewTime and the creation time of a newly
+// created Lease. A larger difference suggests that the Lease is a copy.
 const maxCreateDelay = time.Minute
 
-// labelExcludeFromBackup keeps a Lease out of Velero's backups, because restoring it over the existing one could revive a
-// finished operation. It is not among the labels that identify our Leases, since those of earlier releases lack it.
+// labelExcludeFromBackup keeps a Lease out of Velero's backups, because restoring it over the
+// existing Lease could revive a finished operation. It isn't among the labels that identify our
+// Leases, because the Leases of earlier releases lack it.
 const labelExcludeFromBackup = "velero.io/exclude-from-backup"
 
-// content is what a Lease says about an operation. The zero value is that of a free Lease.
+// content is what the annotations of a Lease say about a CreateVolume operation. The zero value is
+// the content of a free Lease.
 type content struct {
 	// operation is the JSON of the operation, with placeholderUID as the UID of the Lease.
 	operation string
 	status    operationStatus
 }
 
-// operationStatus is the JSON in the annotation AnnOperationStatus. It is apart from the operation so that releases
-// which do not know it can still finish the operation.
+// operationStatus is the JSON in the annotation AnnOperationStatus. It is separate from the
+// operation, so that releases that don't know about it can still finish the operation.
 type operationStatus struct {
-	// Claim ties the status to its operation: those releases leave the annotation behind when they reuse the Lease.
+	// Claim ties the status to its operation, because those releases leave the annotation behind
+	// when they reuse the Lease.
 	Claim       types.UID `json:"claimUID"`
 	ClassDigest string    `json:"classDigest,omitempty"`
 	provisioning.Progress
-	// LeftBy is the last holder, if it has released the Lease during a graceful stop.
+	// LeftBy is the last holder, if it released the Lease during a graceful shutdown.
 	LeftBy string `json:"leftBy,omitempty"`
 }
 
@@ -47,7 +52,8 @@ func statusOf(op *Operation) operationStatus {
 	return operationStatus{Claim: op.Claim.UID, ClassDigest: op.ClassDigest, Progress: op.Progress}
 }
 
-// readStatus returns the status of the claim's operation, and whether the Lease has one.
+// readStatus returns the status of the claim's operation, and whether the Lease has one. If it
+// doesn't, the result is a default status.
 func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, bool) {
 	var found operationStatus
 	text, annotated := lease.Annotations[wellknown.AnnOperationStatus]
@@ -55,13 +61,17 @@ func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, 
 	if err == nil && found.Claim == claim {
 		return found, true
 	}
+
 	return operationStatus{Claim: claim, Progress: provisioning.Progress{
 		RequestedAt: Record{Lease: lease}.Since(),
-		Unattended:  annotated && err != nil, // it may have said so
+		// An unreadable status may have said that the operation is unattended, which forbids
+		// deleting its volume.
+		Unattended: annotated && err != nil,
 	}}, false
 }
 
-// fill writes the content into the Lease, with this process as its holder if it works on an operation.
+// fill writes the content into the Lease object. This process becomes the holder, unless the
+// content has no operation or the process is releasing it.
 func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now time.Time) error {
 	if lease.Labels == nil {
 		lease.Labels = map[string]string{}
@@ -69,15 +79,18 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 	maps.Copy(lease.Labels, c.Labels)
 	maps.Copy(lease.Labels, c.names().labels())
 	lease.Labels[labelExcludeFromBackup] = "true"
+
 	lease.Spec.HolderIdentity = new("")
 	lease.Spec.AcquireTime = &metav1.MicroTime{Time: acquired}
 	lease.Spec.RenewTime = &metav1.MicroTime{Time: now}
+
 	delete(lease.Annotations, wellknown.AnnForgetOperation)
 	delete(lease.Annotations, wellknown.AnnOperation)
 	delete(lease.Annotations, wellknown.AnnOperationStatus)
 	if with.operation == "" {
 		return nil
 	}
+
 	text, err := json.Marshal(with.status)
 	if err != nil {
 		return fmt.Errorf("encode the status of the operation: %w", err)
@@ -91,27 +104,32 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 	return nil
 }
 
-// isAsCreated reports whether the Lease was created when its content was written, unlike a copy from a backup.
+// isAsCreated reports whether the Lease was created at about the time when its content was written,
+// unlike a copy that was restored from a backup.
 func isAsCreated(lease *coordinationv1.Lease) bool {
 	renewed := lease.Spec.RenewTime
 	return renewed != nil && lease.CreationTimestamp.Sub(renewed.Time).Abs() <= maxCreateDelay
 }
 
-// recordedUID returns the UID that the record in the Lease must name. The first record of a Lease names none.
+// recordedUID returns the UID that the operation in the Lease must name. That is empty for the
+// operation with which the Lease was created, because the UID wasn't known yet.
 func recordedUID(lease *coordinationv1.Lease) types.UID {
 	var h header
-	if isAsCreated(lease) && json.Unmarshal([]byte(lease.Annotations[wellknown.AnnOperation]), &h) == nil && h.LeaseUID == "" {
+	if isAsCreated(lease) &&
+		json.Unmarshal([]byte(lease.Annotations[wellknown.AnnOperation]), &h) == nil &&
+		h.LeaseUID == "" {
 		return ""
 	}
 	return lease.UID
 }
 
-// operationIn decodes the record in the Lease.
+// operationIn decodes the operation in the Lease.
 func (r Reader) operationIn(lease *coordinationv1.Lease) (Operation, error) {
 	return r.decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
 }
 
-// withPlaceholder returns the record in the Lease as content has it.
+// withPlaceholder returns the JSON of the operation in the Lease, with placeholderUID in place of
+// the Lease's UID.
 func withPlaceholder(lease *coordinationv1.Lease) string {
 	text := lease.Annotations[wellknown.AnnOperation]
 	if uid := recordedUID(lease); uid != "" {
@@ -120,7 +138,7 @@ func withPlaceholder(lease *coordinationv1.Lease) string {
 	return strings.Replace(text, `"leaseUID":""`, `"leaseUID":"`+string(placeholderUID)+`"`, 1)
 }
 
-// holderOf returns the holderIdentity, empty for none.
+// holderOf returns the holderIdentity of the Lease, or "" if it has none.
 func holderOf(lease *coordinationv1.Lease) string {
 	if lease.Spec.HolderIdentity == nil {
 		return ""

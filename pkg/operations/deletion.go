@@ -11,26 +11,30 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// This file holds back the deletion of a volume while a Lease has its operation.
+// A volume shouldn't be deleted while a Lease still has a record of its CreateVolume operation,
+// because a later process would send the recorded request again and recreate the volume.
 
 // errNotCleared means that a Lease still has the record of a volume.
 var errNotCleared = errors.New("a Lease still has the CreateVolume operation of the volume")
 
-// awaited is a deletion that waits for the end of an operation.
-type awaited struct {
+// waitingDeletion is the deletion of a volume that waits for the end of its operation.
+type waitingDeletion struct {
 	since time.Time
-	timer *time.Timer // ends the wait
+	// timer notifies the listener when the wait is over.
+	timer *time.Timer
 }
 
-// Ended reports whether the volume of the claim may be deleted: no Lease contains its operation, from which a later
-// process would create it again, or waiting for that is given up. After false, Listener.Changed is called when the result
-// may have changed.
+// Ended reports whether the claim's volume may be deleted, either because no Lease contains its
+// operation, or because the Store has given up waiting for that. If Ended returns false,
+// Listener.Changed is called when the result may have changed.
 func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
 
-// VolumeEnded is Ended, but operations of the claim for another volume name do not count. An empty name means any.
+// VolumeEnded is like Ended, but ignores the claim's operations for other volume names. An empty
+// name matches any volume.
 func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 	s.mu.Lock()
 	defer s.unlock()
+
 	now := time.Now()
 	since := now
 	if last := s.stopAwaiting(claim, volumeName); last != nil {
@@ -40,58 +44,65 @@ func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 	if s.cfg.ReadOnly || !now.Before(deadline) {
 		return true
 	}
-	if s.awaited[claim] == nil {
-		s.awaited[claim] = map[string]*awaited{}
+
+	if s.waitingDeletions[claim] == nil {
+		s.waitingDeletions[claim] = map[string]*waitingDeletion{}
 	}
 	timer := time.AfterFunc(deadline.Sub(now), func() { s.cfg.Listener.Changed(claim) })
-	s.awaited[claim][volumeName] = &awaited{since: since, timer: timer}
+	s.waitingDeletions[claim][volumeName] = &waitingDeletion{since: since, timer: timer}
 	return false
 }
 
-// stopAwaiting removes the wait of a deletion and returns it, nil for none. mu is held.
-func (s *Store) stopAwaiting(claim types.UID, volume string) *awaited {
-	last := s.awaited[claim][volume]
+// stopAwaiting removes the waiting deletion of the volume and returns it, or nil if there is none.
+// The caller must hold mu.
+func (s *Store) stopAwaiting(claim types.UID, volume string) *waitingDeletion {
+	last := s.waitingDeletions[claim][volume]
 	if last != nil {
 		last.timer.Stop()
-		if delete(s.awaited[claim], volume); len(s.awaited[claim]) == 0 {
-			delete(s.awaited, claim)
+		if delete(s.waitingDeletions[claim], volume); len(s.waitingDeletions[claim]) == 0 {
+			delete(s.waitingDeletions, claim)
 		}
 	}
 	return last
 }
 
-// forgetDeletions removes old waits: their PersistentVolume may have been removed by somebody else. mu is held.
+// forgetDeletions removes the deletions that have waited for a long time, because somebody else may
+// have removed their PersistentVolumes. The caller must hold mu.
 func (s *Store) forgetDeletions() {
-	for claim, volumes := range s.awaited {
-		for volume, a := range volumes {
-			if time.Since(a.since) > deleteAfter {
+	for claim, volumes := range s.waitingDeletions {
+		for volume, deletion := range volumes {
+			if time.Since(deletion.since) > deleteAfter {
 				s.stopAwaiting(claim, volume)
-				s.notify(claim) // if it is still there, it asks again
+				s.notify(claim) // If the deletion is still pending, the caller asks again.
 			}
 		}
 	}
 }
 
-// deletionDeadline has the records of the volume cleared, and returns until when its deletion waits. mu is held.
+// deletionDeadline starts to clear the records of the volume, and returns until when its deletion
+// must wait. The caller must hold mu.
 //
-// If the volume were deleted first and the process died, the next one would create it again from the record. That costs no
-// data, so the wait for a Lease that can't be cleared has an end, unlike that of Retain. While this process has the
-// operation, the deadline moves on with each question: its own retry would create the volume again.
+// If the volume were deleted first and the process then died, the next process would recreate it
+// from the record. That loses no data, so the wait for a Lease that can't be cleared is limited,
+// unlike in Retain. While this process still has the operation, each call extends the deadline,
+// because the operation's own retry would recreate the volume.
 func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		// The deletion doesn't wait for this search. Under a role without Leases, each of its retries
-		// would look as if a record held it.
+		// The Leases haven't been read yet. askAgain may start a search for them, but the deletion
+		// doesn't wait for it. Otherwise, without permissions for Leases, each retry of the
+		// deletion would look as if a record delayed it.
 		s.discovery.askAgain(now)
 		return s.discovery.failure.deadline(since, now, maxWait)
 	case e != nil && matches(e.subject):
 		return now.Add(maxWait)
 	}
+
 	for _, slot := range s.slots {
-		switch f := slot.foreign; {
-		case f != nil && f.op != nil && matches(subjectOf(f.op)):
-			deadline = later(deadline, f.op.Progress.EndsAt)
+		switch other := slot.foreign; {
+		case other != nil && other.op != nil && matches(subjectOf(other.op)):
+			deadline = later(deadline, other.op.Progress.EndsAt)
 		case slices.ContainsFunc(slot.subjects, matches):
 			s.hurry(slot)
 			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil()), now, maxWait)
@@ -101,25 +112,29 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 	return deadline
 }
 
-// wakeDeletion notifies the listener if a deletion waits for the claim. mu is held.
+// wakeDeletion notifies the listener if a deletion is waiting for the claim's operation. The caller
+// must hold mu.
 func (s *Store) wakeDeletion(claim types.UID) {
-	if s.awaited[claim] != nil {
+	if s.waitingDeletions[claim] != nil {
 		s.notify(claim)
 	}
 }
 
-// Retain clears the records of a volume whose PersistentVolume was changed to Retain. It returns an error while one of them
-// may be left, however long that takes: without the PersistentVolume, a later process would replay it and delete the data.
+// Retain clears the records of a volume whose reclaim policy was changed to Retain. It returns an
+// error for as long as such a record may remain, with no time limit. Once the PersistentVolume is
+// gone, a later process would replay the record and delete the data.
 func (s *Store) Retain(name string) error {
 	s.mu.Lock()
 	defer s.unlock()
+
 	if d := &s.discovery; !d.done && !apierr.Refused(d.failure.err) {
 		return errors.Join(errors.New("the Leases of operations are not read yet"), d.failure.err)
 	}
+
 	var err error
 	for _, slot := range s.slots {
 		if slices.ContainsFunc(slot.subjects, func(about subject) bool { return about.volume == name && !about.retains }) {
-			slot.finished = nil // there is no deletion to hold back
+			slot.finished = nil // There is no deletion to delay.
 			s.hurry(slot)
 			err = fmt.Errorf("%w: %s", errNotCleared, s.cfg.names().leaseName(slot.number))
 			if slot.failure.err != nil {

@@ -2,29 +2,30 @@ package operations
 
 import "time"
 
-// Many drivers don't grant access to Leases, and refused requests trigger security alerts. This file
-// makes searches rare while that is so, unless a claim or a deletion needs a current answer.
+// The Store searches for the Leases in which other processes have recorded operations. Many drivers
+// don't grant access to Leases, and denied requests trigger security alerts. So while RBAC denies
+// the searches, they become rare, unless a claim or a deletion needs a current answer.
 
 const (
 	// pauseAfter is how long RBAC must refuse the searches before they pause. An API server that is
 	// starting refuses them for a moment too.
 	pauseAfter = time.Minute
-	// pausedInterval is the time between two searches from then on.
+	// pausedInterval is the time between two searches while they are paused.
 	pausedInterval = 5 * time.Minute
 )
 
-// pauseIfDenied takes the result of each search, and reports whether the searches pause. They never do
-// after a success, because other processes may then have records.
+// pauseIfDenied takes the result of each search, and reports whether the searches are paused. They
+// never pause once a search has succeeded, because other processes may then have records.
 func (d *discovery) pauseIfDenied(err error, now time.Time) bool {
 	switch {
-	case d.done, !lacksRight(err):
+	case d.done, !lacksPermission(err):
 		d.deniedSince = time.Time{}
 	case d.deniedSince.IsZero():
 		d.deniedSince = now
 	}
 	d.failure.paused = !d.deniedSince.IsZero() && now.Sub(d.deniedSince) >= pauseAfter
 
-	// This search has also answered those who asked while it was running.
+	// This search also serves the callers of askAgain that asked while it was running.
 	d.askedAt = time.Time{}
 	select {
 	case <-d.asked:
@@ -33,8 +34,9 @@ func (d *discovery) pauseIfDenied(err error, now time.Time) bool {
 	return d.failure.paused
 }
 
-// askAgain starts a search if the last refusal is older than it could be without the pause. It returns
-// until when a claim waits for that search, which wakes it; zero if there is none.
+// askAgain starts a search during a pause, if the last refusal is older than it could be without
+// the pause. It returns until when a claim should wait for that search, or zero if no search is
+// needed. The search wakes the claim when it ends.
 func (d *discovery) askAgain(now time.Time) time.Time {
 	if !d.failure.paused || now.Sub(d.failure.last) < retryMax {
 		return time.Time{}

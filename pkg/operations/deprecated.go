@@ -12,9 +12,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Rights reports which verbs on Leases this service account may use in their namespace.
+// Rights reports which verbs on Leases the service account may use in their namespace.
 //
-// Deprecated: The Store fails open after any refusal, and does not ask for its cause.
+// Deprecated: The Store continues without a Lease after any refusal, regardless of its cause.
 type Rights interface {
 	// Observe takes the error of a request, and returns an error if the verb is not granted.
 	Observe(ctx context.Context, verb string, err error) error
@@ -24,8 +24,9 @@ type Rights interface {
 	AskAgain(ctx context.Context)
 }
 
-// Begin requests that the operation is recorded and returns its status. If that is Waiting, Listener.Changed is called
-// when it changes. If the claim already has an operation, Begin returns the status of that one.
+// Begin starts to record the operation in a Lease, and returns its status. If the state is Waiting,
+// Listener.Changed is called when it changes. If the claim already has an operation, Begin returns
+// the status of the existing operation.
 //
 // Deprecated: Use Record, which waits.
 func (s *Store) Begin(op Operation) Status {
@@ -40,8 +41,8 @@ func (s *Store) Begin(op Operation) Status {
 	return result
 }
 
-// Check reads the Lease of an operation. The error is ErrForgotten, ErrLost, or says why the Lease cannot be read. It
-// returns nil for an operation without a Lease.
+// Check reads the Lease of the claim's operation. It returns ErrForgotten, ErrLost, or the error
+// from reading the Lease. It returns nil for an operation without a Lease.
 //
 // Deprecated: Use Stopped, which sends no request.
 func (s *Store) Check(ctx context.Context, claim types.UID) error {
@@ -51,10 +52,12 @@ func (s *Store) Check(ctx context.Context, claim types.UID) error {
 		s.unlock()
 		return s.Stopped(claim)
 	}
-	r := request{verb: getLease, slot: e.slot, before: e.slot.subjects, sentAt: time.Now()}
+
+	r := request{verb: getLease, slot: e.slot, subjectsBefore: e.slot.subjects, sentAt: time.Now()}
 	r.slot.inFlight = true
 	s.pace.started(r.sentAt)
 	s.unlock()
+
 	lease, err := s.do(ctx, r)
 	s.handle(klog.FromContext(ctx), r, lease, err)
 	return cmp.Or(s.Stopped(claim), err)

@@ -15,33 +15,40 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// discovery is the state of the searches for the Leases of other processes.
+// discovery is the state of the searches for Leases in which other processes have recorded
+// CreateVolume operations. This process adopts an operation whose process has ended, and finishes
+// it.
 type discovery struct {
-	done    bool // a search has succeeded
-	byName  bool // Leases may not be listed
+	// done reports whether a search has succeeded.
+	done bool
+	// byName reports that listing Leases is forbidden, so that they are read by name.
+	byName  bool
 	failure outage
-	// saved has the volumes that VolumeSaved was called for since the last search, with the time.
+	// saved holds the names that were passed to VolumeSaved since the last search, and when.
 	saved map[string]time.Time
 
-	// denied.go maintains these. The times are zero for never.
-	deniedSince time.Time     // RBAC has refused each search since then
-	askedAt     time.Time     // somebody began to wait for the next search
-	asked       chan struct{} // ends the pause before that search
+	// deniedSince is the time since which RBAC has denied every search, or zero. denied.go
+	// maintains it and the following fields.
+	deniedSince time.Time
+	// askedAt is when a caller began to wait for the next search, or zero if none is waiting.
+	askedAt time.Time
+	// asked ends the pause before the next search.
+	asked chan struct{}
 }
 
 // foreign is a Lease that another process has written.
 type foreign struct {
 	state leaseState
-	// op is its operation, nil if it has none that can be replayed.
+	// op is the operation in the Lease, or nil if there is none that can be replayed.
 	op *Operation
-	// since is when this process first read this version.
+	// since is when this process first read the current version of the Lease.
 	since time.Time
-	// reported is the problem that the listener was told of, empty for none.
+	// reported is the error that was last passed to Listener.Reported, if any.
 	reported string
 }
 
-// Ready waits until the listener knows the operations of earlier processes, until waiting for them is given up, or until
-// ctx ends.
+// Ready waits until the listener has received the operations of earlier processes, until the Store
+// gives up searching for them, or until ctx ends.
 func (s *Store) Ready(ctx context.Context) {
 	select {
 	case <-s.ready:
@@ -59,7 +66,8 @@ func (s *Store) IsReady() bool {
 	}
 }
 
-// discover searches for Leases at the start, and later while other processes may leave some.
+// discover searches for Leases at the start, and then periodically for as long as other processes
+// may leave operations behind.
 func (s *Store) discover(ctx context.Context) {
 	for {
 		s.mu.Lock()
@@ -67,13 +75,17 @@ func (s *Store) discover(ctx context.Context) {
 		byName := s.discovery.byName
 		s.forgetDeletions()
 		s.unlock()
+
 		wait := leaseDuration
 		if !needed && (byName || s.cfg.KeepsConnection && !s.cfg.ReadOnly) {
+			// The list keeps an otherwise idle connection open. It also shows when listing has
+			// become possible, in which case a new search resets byName.
 			needed = s.mayList(ctx) && byName
 		}
 		if needed {
 			wait = s.search(ctx)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -83,7 +95,8 @@ func (s *Store) discover(ctx context.Context) {
 	}
 }
 
-// mayList reports whether a list of Leases succeeds. An API server that starts refuses it for a moment.
+// mayList reports whether Leases can be listed now. A refusal may be temporary, because an API
+// server that is starting refuses requests for a moment.
 func (s *Store) mayList(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -91,8 +104,8 @@ func (s *Store) mayList(ctx context.Context) bool {
 	return err == nil
 }
 
-// needsSearch reports whether other processes may have records. A leader and the instance of a node are alone once the
-// Leases of their predecessors are taken over. mu is held.
+// needsSearch reports whether other processes may have records. A leader, or the sidecar of a node,
+// works alone once it has taken over the Leases of its predecessors. The caller must hold mu.
 func (s *Store) needsSearch() bool {
 	alone := s.cfg.Exclusive || s.cfg.Node != ""
 	return !alone || !s.discovery.done || s.slots.find(func(slot *slot) bool { return slot.foreign != nil }) != nil
@@ -105,45 +118,50 @@ func (s *Store) search(ctx context.Context) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
 	leases, byName, err := findLeases(ctx, s.cfg.Leases, s.cfg.names())
+
 	s.mu.Lock()
 	defer s.unlock()
-	d := &s.discovery
+	state := &s.discovery
 	wait := leaseDuration
 	if err == nil {
-		if !d.done {
-			s.pace.lateAt = time.Time{} // claims have waited for the search, not for writes
+		if !state.done {
+			// Any claims that waited in vain were waiting for the search, not for slow writes.
+			s.pace.lateAt = time.Time{}
 		}
-		d.byName = byName
+		state.byName = byName
 		s.update(logger, leases, start)
-		d.done = true
-		d.failure = outage{}
+		state.done = true
+		state.failure = outage{}
 	} else {
 		logger.V(2).Info("Cannot read the Leases of operations, trying again", "err", err)
-		d.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())
-		wait = time.Until(d.failure.retryAt)
+		state.failure.fail(withRule(err, "get, list, create, update"), start, time.Now())
+		wait = time.Until(state.failure.retryAt)
 	}
-	paused := d.pauseIfDenied(err, time.Now())
+
+	paused := state.pauseIfDenied(err, time.Now())
 	if paused {
 		wait = pausedInterval
 	}
 
 	s.logHealth(logger)
-	if d.done || d.failure.outlasts(maxWait, time.Now()) {
-		s.calls = append(s.calls, s.markReady)
+	if state.done || state.failure.outlasts(maxWait, time.Now()) {
+		s.callbacks = append(s.callbacks, s.markReady)
 	}
 	s.wakeCalls()
-	for claim := range s.awaited {
+	for claim := range s.waitingDeletions {
 		s.notify(claim)
 	}
 	return wait
 }
 
-// update updates the slots that this process does not use from a search that began at start. mu is held.
+// update applies the result of a search that began at start to the slots (the Store's view of each
+// Lease) that this process isn't using. The caller must hold mu.
 //
-// A slot with a request that runs, or was answered after start, is skipped: the list may be older than that answer, and
-// would bring back a record that is cleared.
+// It skips a slot whose request is in flight or was answered after start. The list may be older
+// than that response, and would bring back a record that has been cleared.
 func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease, start time.Time) {
 	maps.DeleteFunc(s.slots, func(number int, slot *slot) bool { return slot.foreign != nil && leases[number] == nil })
+
 	for number, lease := range leases {
 		known := s.slots[number]
 		switch {
@@ -153,52 +171,59 @@ func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease,
 		case known.inFlight, known.answeredAt.After(start), known.foreign == nil && !known.isFree():
 			continue
 		}
+
 		s.observe(logger, known, lease)
 		if f := known.foreign; f != nil && f.state == leaseAbandoned {
 			s.adopt(known)
 		}
 		s.schedule(known)
 	}
+
 	maps.DeleteFunc(s.discovery.saved, func(_ string, at time.Time) bool { return at.Before(start) })
 }
 
-// observe sets the slot to a Lease that another process has written. mu is held.
+// observe updates the slot from a Lease that another process has written. The caller must hold mu.
 func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Lease) {
 	now := time.Now()
-	f := cmp.Or(slot.foreign, &foreign{})
+	other := cmp.Or(slot.foreign, &foreign{})
 	if slot.foreign == nil || slot.lease.ResourceVersion != lease.ResourceVersion {
-		f.since = now
+		other.since = now
 	}
 	slot.lease = lease
-	slot.foreign = f
+	slot.foreign = other
 	slot.subjects = nil
 	slot.failure = outage{}
+
 	var err error
-	switch f.state, f.op, err = s.cfg.classify(lease, now, f.since); f.state {
+	switch other.state, other.op, err = s.cfg.classify(lease, now, other.since); other.state {
 	case leaseForeign:
+		// The slot stays foreign, so this process leaves the Lease alone.
 	case leaseFree:
 		slot.foreign = nil
 	case leaseForgotten:
 		logger.Info("An administrator ended the operation", "lease", klog.KObj(lease),
 			"operation", lease.Annotations[wellknown.AnnOperation])
 		slot.foreign = nil
-		slot.subjects = []subject{{}}
+		slot.subjects = []subject{{}} // The empty subject causes the Lease to be cleared.
 	case leaseUnreadable:
-		if f.reported != err.Error() {
-			f.reported = err.Error()
+		if other.reported != err.Error() {
+			other.reported = err.Error()
 			logger.Error(err, "Cannot replay the operation of an earlier process", "lease", klog.KObj(lease))
-			s.calls = append(s.calls, func() { s.cfg.Listener.Reported(lease, err) })
+			s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Reported(lease, err) })
 		}
 	case leaseHeld, leaseAbandoned:
-		// What a predecessor has left goes to the listener also then: it may have to hold back a deletion.
-		inherited := f.state == leaseAbandoned && !s.discovery.done
-		if f.op != nil && !inherited && !s.discovery.saved[f.op.VolumeName].IsZero() {
+		// The record of a volume that already has a PersistentVolume can be cleared. But what a
+		// predecessor has left goes to the listener even then, because it may have to delay a
+		// deletion.
+		inherited := other.state == leaseAbandoned && !s.discovery.done
+		if other.op != nil && !inherited && !s.discovery.saved[other.op.VolumeName].IsZero() {
 			s.reclaim(slot)
 		}
 	}
 }
 
-// reclaim clears the record of another process, unless it still delays a deletion. mu is held.
+// reclaim clears the record of another process, unless the record still delays a deletion. The
+// caller must hold mu.
 func (s *Store) reclaim(slot *slot) {
 	if time.Now().Before(slot.foreign.op.Progress.EndsAt) {
 		return
@@ -208,7 +233,8 @@ func (s *Store) reclaim(slot *slot) {
 	s.schedule(slot)
 }
 
-// adoptFor adopts a record of the claim in one of these states, if there is one. mu is held.
+// adoptFor adopts a record of the claim whose Lease is in one of the given states, if there is one.
+// The caller must hold mu.
 func (s *Store) adoptFor(claim types.UID, states ...leaseState) {
 	if slot := s.slots.find(func(slot *slot) bool {
 		f := slot.foreign
@@ -218,8 +244,9 @@ func (s *Store) adoptFor(claim types.UID, states ...leaseState) {
 	}
 }
 
-// adopt makes the record of another process the operation of its claim. If this process has called the driver for an
-// operation of its own, the record waits for the end of that one. mu is held.
+// adopt makes the record of another process the current operation of its claim. If this process is
+// already working on an operation for the claim, the record waits until that operation ends. The
+// caller must hold mu.
 func (s *Store) adopt(slot *slot) {
 	op := s.cfg.takeOver(*slot.foreign.op, slot.lease, time.Now())
 	if e := s.entries[op.Claim.UID]; e != nil && (e.state != Waiting || e.slot != nil) {
@@ -237,6 +264,6 @@ func (s *Store) adopt(slot *slot) {
 	slot.foreign = nil
 	slot.subjects = []subject{e.subject}
 
-	s.calls = append(s.calls, func() { s.cfg.Listener.Recovered(op) })
+	s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Recovered(op) })
 	s.schedule(slot)
 }

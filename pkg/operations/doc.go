@@ -1,19 +1,21 @@
-// Package operations records each CreateVolume operation in a Lease in the driver's namespace, so that a later process
-// can finish it. It does not call the driver, and it fails open: if Leases cannot be written, operations go on without.
+// Package operations records each CreateVolume operation in a Lease in the driver's namespace, so
+// that a later process can finish it after a crash. An operation consists of all CreateVolume calls
+// for one claim, until its PersistentVolume exists. The package doesn't call the driver, and it
+// fails open: if Leases can't be written, operations continue without them.
 //
-// A record is an operation as it is stored in a Lease. A Store has an entry for the operation of each
-// claim, and a slot for each Lease. Leases are reused, so a slot holds one record after another.
-// docs/design/operations.md has the rules and their reasons.
+// A record is an operation as it is stored in a Lease. A Store has an entry for the operation of
+// each claim, and a slot for each Lease. Leases are reused, so a slot holds one record after
+// another. docs/design/operations.md has the rules and their reasons.
 //
 // # The ordinary path
 //
 //  1. store.go has the methods with which callers say what the Leases should contain.
-//  2. slot.go knows which request gets a Lease there.
-//  3. run.go schedules that request, and pace.go says when its turn has come.
+//  2. slot.go determines which API request a Lease needs next.
+//  3. run.go schedules that request, and pace.go limits how many requests run at once.
 //  4. request.go sends it, and handles the response.
 //  5. renewal.go decides when a record is renewed, which is less often if there are many.
 //
-// deletion.go holds back the deletion of a volume that still has a record.
+// deletion.go delays the deletion of a volume that still has a record.
 //
 // # What a Lease contains
 //
@@ -24,14 +26,15 @@
 //
 // # The records of other processes
 //
-//   - discover.go searches for them and adopts them, and classify.go decides which may be taken over.
-//   - list.go and records.go read them, also for the diagnostic commands.
+//   - discover.go searches for them and adopts them, and classify.go decides which may be taken
+//     over.
+//   - list.go and records.go read them. The kubectl plugin uses that code too.
 //   - sweep.go deletes the Leases of nodes that no longer exist.
 //
 // # When Leases can't be used
 //
 //   - outage.go tracks failed requests, and decides when to stop waiting for a record.
-//   - denied.go makes searches rare while RBAC refuses them.
+//   - denied.go slows down the searches while RBAC denies them.
 //
 // metrics.go counts the operations, and deprecated.go keeps released names working.
 package operations

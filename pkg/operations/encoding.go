@@ -8,14 +8,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// encoding is an operation with its text. Encoding the same request again would take almost half of
-// the CPU time of each retry. It is read-only.
+// encoding caches the JSON text of an operation. Encoding the same request again would take almost
+// half of the CPU time of each retry of CreateVolume. An encoding is never modified.
 type encoding struct {
 	op   Operation
 	text string
 }
 
-// lastEncoding returns that of the claim's operation; nil for none.
+// lastEncoding returns the cached encoding of the claim's operation, or nil if there is none.
 func (s *Store) lastEncoding(claim types.UID) *encoding {
 	s.mu.Lock()
 	defer s.unlock()

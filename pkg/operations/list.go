@@ -20,19 +20,23 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Record is a Lease with an operation.
+// Record is a Lease in which a sidecar has stored a CreateVolume operation, so that another process
+// can finish it.
 type Record struct {
 	Lease *coordinationv1.Lease
-	// Operation is nil if it cannot be replayed. Err then says why.
+	// Operation is nil if the stored operation can't be replayed (sent to the driver again).
 	Operation *Operation
-	Err       error
-	// Forgotten is set if an administrator ended the operation and the holder of the Lease has not noticed it yet.
+	// Err says why Operation is nil.
+	Err error
+	// Forgotten reports that an administrator has ended the operation, and that the holder of the
+	// Lease hasn't noticed yet.
 	Forgotten bool
-	// RequestOmitted is set if the Operation has no Request, because that exceeds Reader.MaxRequestBytes.
+	// RequestOmitted reports that Operation has no Request, because the request exceeds
+	// Reader.MaxRequestBytes.
 	RequestOmitted bool
 }
 
-// Since returns when the operation was recorded or taken over, zero if unknown.
+// Since returns when the operation was recorded or taken over, or zero if that is unknown.
 func (r Record) Since() time.Time {
 	if r.Lease.Spec.AcquireTime == nil {
 		return time.Time{}
@@ -40,8 +44,8 @@ func (r Record) Since() time.Time {
 	return r.Lease.Spec.AcquireTime.Time
 }
 
-// EndsAt returns until when the record of a finished operation delays the deletion of its volume. It is zero if the
-// record does not say that its operation has finished.
+// EndsAt returns until when the record of a finished operation delays the deletion of its volume.
+// It returns zero if the record doesn't say that its operation has finished.
 func (r Record) EndsAt() time.Time {
 	if r.Operation == nil {
 		return time.Time{}
@@ -49,7 +53,8 @@ func (r Record) EndsAt() time.Time {
 	return r.Operation.Progress.EndsAt
 }
 
-// Finished reports whether the record says that its operation has finished. It is never replayed then.
+// Finished reports whether the record says that its operation has finished. Such a record is never
+// replayed.
 func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
 
 // Held reports whether a process holds the Lease and still renews it.
@@ -65,7 +70,8 @@ func (r Record) RenewedWithin() time.Duration {
 	return max(renewEvery, declared-renewalGrace)
 }
 
-// Reader reads records without changing them. The zero value opens every record that a sidecar can store.
+// Reader reads records without changing them. The zero value can read every record that a sidecar
+// can store.
 type Reader struct {
 	// MaxRequestBytes, if set, limits the JSON to which a compressed request may expand. An operation
 	// with a longer request has no Request. This is for a caller who reads Leases that anybody may have
@@ -78,7 +84,8 @@ func List(ctx context.Context, cfg Config) ([]Record, error) {
 	return Reader{}.List(ctx, cfg)
 }
 
-// List returns the Leases that contain an operation, sorted by number. Of cfg it needs Leases, LeaseName, Driver and Node.
+// List returns the Leases that contain an operation, sorted by the number in their names. It uses
+// only the fields Leases, LeaseName, Driver and Node of cfg.
 func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
 	n := cfg.names()
 	decode := func(lease *coordinationv1.Lease) (Operation, error) { return n.decodeWith(r, lease) }
@@ -86,6 +93,7 @@ func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var records []Record
 	for _, number := range slices.Sorted(maps.Keys(leases)) {
 		lease := leases[number]
@@ -97,9 +105,11 @@ func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
 	return records, nil
 }
 
-// ListByLabel returns the operations of a driver on all nodes, sorted by namespace and Lease. An empty driver means all
-// drivers. The client may be one for all namespaces.
-func (r Reader) ListByLabel(ctx context.Context, client coordinationclient.LeaseInterface, driver string) ([]Record, error) {
+// ListByLabel returns the operations of a driver on all nodes, sorted by namespace and Lease. If
+// driver is empty, it returns those of all drivers. The client may span all namespaces.
+func (r Reader) ListByLabel(
+	ctx context.Context, client coordinationclient.LeaseInterface, driver string,
+) ([]Record, error) {
 	selector := wellknown.LabelOperationsOf
 	if driver != "" {
 		selector = names{driver: driver}.selector()
@@ -108,17 +118,23 @@ func (r Reader) ListByLabel(ctx context.Context, client coordinationclient.Lease
 	if err != nil {
 		return nil, err
 	}
+
 	var records []Record
 	for i := range leases {
 		if leases[i].Annotations[wellknown.AnnOperation] != "" {
 			records = append(records, newRecord(&leases[i], r.decodeAny))
 		}
 	}
+
 	slices.SortFunc(records, func(a, b Record) int {
 		x := a.Lease
 		y := b.Lease
-		// The length of the names puts 9 before 10.
-		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace), cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name))
+		// Comparing the lengths first sorts Lease number 9 before number 10.
+		return cmp.Or(
+			cmp.Compare(x.Namespace, y.Namespace),
+			cmp.Compare(len(x.Name), len(y.Name)),
+			cmp.Compare(x.Name, y.Name),
+		)
 	})
 	return records, nil
 }
@@ -133,7 +149,8 @@ func newRecord(lease *coordinationv1.Lease, decode func(*coordinationv1.Lease) (
 	return record
 }
 
-// decodeAny decodes the operation of any driver and node. Only the operation names them: labels may have hashes.
+// decodeAny decodes an operation of any driver and node. It takes their names from the operation,
+// because the labels may contain only hashes.
 func (r Reader) decodeAny(lease *coordinationv1.Lease) (Operation, error) {
 	op, err := r.operationIn(lease)
 	if err != nil {
@@ -141,7 +158,8 @@ func (r Reader) decodeAny(lease *coordinationv1.Lease) (Operation, error) {
 	}
 	n := names{driver: op.Driver, node: op.Node}
 	if !n.owns(lease) {
-		return Operation{}, fmt.Errorf("the operation belongs to driver %q and node %q, but the Lease does not", op.Driver, op.Node)
+		return Operation{}, fmt.Errorf("the operation belongs to driver %q and node %q, but the Lease does not",
+			op.Driver, op.Node)
 	}
 	return n.decodeWith(r, lease)
 }
@@ -149,14 +167,17 @@ func (r Reader) decodeAny(lease *coordinationv1.Lease) (Operation, error) {
 const (
 	// pageSize is the limit of a LIST request.
 	pageSize = 500
-	// maxMissing is the number of missing Leases in a row that ends a search by name.
+	// maxMissing is how many consecutive Leases must be missing for a search by name to end.
 	maxMissing = 64
 	// maxRequests limits the concurrent requests of a search by name.
 	maxRequests = 8
 )
 
-// findLeases returns the Leases of the slots by number. Without the right to list Leases it reads them by name.
-func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (_ map[int]*coordinationv1.Lease, byName bool, _ error) {
+// findLeases returns the operation Leases by the number in their names. Without permission to list
+// Leases, it reads them by name.
+func findLeases(
+	ctx context.Context, client coordinationclient.LeaseInterface, n names,
+) (_ map[int]*coordinationv1.Lease, byName bool, _ error) {
 	leases, err := listLeases(ctx, client, n.selector())
 	if apierrors.IsForbidden(err) {
 		klog.FromContext(ctx).V(2).Info("Cannot list the Leases of operations, reading them by name", "err", err.Error())
@@ -167,6 +188,7 @@ func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n
 	if err != nil {
 		return nil, false, err
 	}
+
 	found := map[int]*coordinationv1.Lease{}
 	for i := range leases {
 		if number, ok := n.slotNumber(leases[i].Name); ok {
@@ -177,12 +199,15 @@ func findLeases(ctx context.Context, client coordinationclient.LeaseInterface, n
 }
 
 // listLeases returns the Leases that match the label selector.
-func listLeases(ctx context.Context, client coordinationclient.LeaseInterface, selector string) ([]coordinationv1.Lease, error) {
+func listLeases(
+	ctx context.Context, client coordinationclient.LeaseInterface, selector string,
+) ([]coordinationv1.Lease, error) {
 	list := func(ctx context.Context, options metav1.ListOptions) (*coordinationv1.LeaseList, error) {
 		options.LabelSelector = selector
 		options.Limit = pageSize
 		return client.List(ctx, options)
 	}
+
 	var leases []coordinationv1.Lease
 	for lease, err := range cluster.Items[coordinationv1.Lease](ctx, list) {
 		if err != nil {
@@ -193,8 +218,11 @@ func listLeases(ctx context.Context, client coordinationclient.LeaseInterface, s
 	return leases, nil
 }
 
-// getLeases reads the Leases of the slots by name, until maxMissing in a row are missing: a Lease between others may have been deleted.
-func getLeases(ctx context.Context, client coordinationclient.LeaseInterface, n names) (map[int]*coordinationv1.Lease, error) {
+// getLeases reads the operation Leases by name, in the order of their numbers. It continues until
+// maxMissing consecutive Leases are missing, because a deleted Lease leaves a gap.
+func getLeases(
+	ctx context.Context, client coordinationclient.LeaseInterface, n names,
+) (map[int]*coordinationv1.Lease, error) {
 	found := map[int]*coordinationv1.Lease{}
 	count := 1 // The first request shows whether Leases may be read at all.
 
@@ -217,10 +245,16 @@ func getLeases(ctx context.Context, client coordinationclient.LeaseInterface, n 
 	return found, nil
 }
 
-// getSome reads count Leases concurrently, beginning with the slot first. Missing ones are nil.
-func getSome(ctx context.Context, client coordinationclient.LeaseInterface, n names, first, count int) ([]*coordinationv1.Lease, error) {
+// getSome reads count Leases concurrently, starting with the number first. The result has nil for
+// each Lease that doesn't exist.
+func getSome(
+	ctx context.Context, client coordinationclient.LeaseInterface, n names, first, count int,
+) ([]*coordinationv1.Lease, error) {
 	leases := make([]*coordinationv1.Lease, count)
-	var group errgroup.Group // A failure cancels nothing, because client-go logs an error for each canceled request.
+
+	// A failure doesn't cancel the other requests, because client-go logs an error for each
+	// canceled request.
+	var group errgroup.Group
 	for i := range leases {
 		group.Go(func() error {
 			lease, err := client.Get(ctx, n.leaseName(first+i), metav1.GetOptions{})

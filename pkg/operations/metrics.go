@@ -9,7 +9,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// Register registers the metrics.
+// Register registers the Store's metrics, which show whether CreateVolume operations are being
+// recorded in Leases, and how many there are.
 func (s *Store) Register(to prometheus.Registerer) error {
 	gauge := func(name, help string, value func() int) error {
 		opts := prometheus.GaugeOpts{Subsystem: "controller", Name: name, Help: help}
@@ -19,23 +20,34 @@ func (s *Store) Register(to prometheus.Registerer) error {
 			return float64(value())
 		}))
 	}
+
 	return errors.Join(
 		to.Register(s.unprotected),
-		gauge("operation_leases_enabled", "1 if operations are recorded in Leases, 0 if that is disabled or fails.", func() int {
-			if s.cfg.ReadOnly || s.health() != nil {
-				return 0
-			}
-			return 1
-		}),
-		gauge("operations_in_flight", "CreateVolume operations with a Lease.", func() int {
-			return count(s.entries, (*entry).isInLease)
-		}),
-		gauge("operations_waiting", "CreateVolume operations waiting for a Lease.", func() int {
-			return count(s.entries, func(e *entry) bool { return e.state == Waiting })
-		}),
-		gauge("operations_reported", "Leases with an operation that no process holds and that cannot be replayed.", func() int {
-			return count(s.slots, func(slot *slot) bool { return slot.foreign != nil && slot.foreign.state == leaseUnreadable })
-		}),
+		gauge("operation_leases_enabled",
+			"1 if operations are recorded in Leases, 0 if that is disabled or fails.",
+			func() int {
+				if s.cfg.ReadOnly || s.health() != nil {
+					return 0
+				}
+				return 1
+			}),
+		gauge("operations_in_flight",
+			"CreateVolume operations with a Lease.",
+			func() int {
+				return count(s.entries, (*entry).isInLease)
+			}),
+		gauge("operations_waiting",
+			"CreateVolume operations waiting for a Lease.",
+			func() int {
+				return count(s.entries, func(e *entry) bool { return e.state == Waiting })
+			}),
+		gauge("operations_reported",
+			"Leases with an operation that no process holds and that cannot be replayed.",
+			func() int {
+				return count(s.slots, func(slot *slot) bool {
+					return slot.foreign != nil && slot.foreign.state == leaseUnreadable
+				})
+			}),
 	)
 }
 
@@ -48,18 +60,22 @@ func count[K comparable, V any](all map[K]V, match func(V) bool) (n int) {
 	return n
 }
 
-// newUnprotected returns the counter operations_unprotected_total.
+// newUnprotected returns the counter of unprotected operations. Those call the driver without a
+// Lease, so a crash could leak their volumes.
 func newUnprotected() *prometheus.CounterVec {
 	unprotected := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Subsystem: "controller", Name: "operations_unprotected_total",
-		Help: "CreateVolume operations without a Lease, by reason.",
+		Subsystem: "controller",
+		Name:      "operations_unprotected_total",
+		Help:      "CreateVolume operations without a Lease, by reason.",
 	}, []string{"reason"})
 	for _, reason := range []string{"denied", "too_large", "limit", "unavailable"} {
-		unprotected.WithLabelValues(reason) // exported with value 0
+		unprotected.WithLabelValues(reason) // This exports the series with the value 0.
 	}
 	return unprotected
 }
 
+// unprotectedReason returns the label "reason" for the error that kept an operation from being
+// recorded.
 func unprotectedReason(cause error) string {
 	switch {
 	case errors.Is(cause, errTooLarge), apierrors.IsRequestEntityTooLargeError(cause):

@@ -14,18 +14,25 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// hashOf returns 16 hexadecimal digits.
+// hashOf returns a hash of the name as 16 hexadecimal digits, which fit into a name or a label.
 func hashOf(name string) string {
 	sum := sha256.Sum256([]byte(name))
 	return hex.EncodeToString(sum[:8])
 }
 
-// names holds what the names and labels of the slots' Leases are made from: the name of the leader lease, the CSI driver, and in node
-// deployment the node.
-type names struct{ lease, driver, node string }
+// names derives the names and labels of the numbered Leases in which operations are recorded. The
+// Store calls each of those Leases a slot.
+type names struct {
+	// lease is the name of the leader election Lease.
+	lease string
+	// driver is the name of the CSI driver.
+	driver string
+	// node is the sidecar's node with --node-deployment. Otherwise it is empty.
+	node string
+}
 
-// prefix returns the name of a Lease without the slot's number. It is in lower case, as the API server requires; the name of a driver need
-// not be.
+// prefix returns the name of a Lease without the slot's number. It converts to lowercase, because
+// the API server requires that and a driver's name may contain uppercase letters.
 func (n names) prefix() string {
 	if n.node == "" {
 		return strings.ToLower(n.lease) + "-op-"
@@ -46,21 +53,23 @@ func (n names) slotNumber(name string) (int, bool) {
 	return number, err == nil && number >= 0 && n.leaseName(number) == name
 }
 
+// labels returns the labels that identify the Leases of this driver and node.
 func (n names) labels() map[string]string {
 	driver := n.driver
 	if len(validation.IsValidLabelValue(driver)) > 0 {
 		driver = hashOf(driver)
 	}
-	l := map[string]string{wellknown.LabelOperationsOf: driver}
+	result := map[string]string{wellknown.LabelOperationsOf: driver}
 	if n.node != "" {
-		l[wellknown.LabelOperationsNode] = hashOf(n.node)
+		result[wellknown.LabelOperationsNode] = hashOf(n.node)
 	}
-	return l
+	return result
 }
 
 func (n names) selector() string { return labels.SelectorFromSet(n.labels()).String() }
 
-// owns reports whether the labels of the Lease are those of this driver, and in node deployment of this node.
+// owns reports whether the Lease has the labels of this driver and, with --node-deployment, of this
+// node.
 func (n names) owns(lease *coordinationv1.Lease) bool {
 	for key, value := range n.labels() {
 		if lease.Labels[key] != value {

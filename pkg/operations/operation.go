@@ -24,7 +24,8 @@ type Object struct {
 	UID       types.UID `json:"uid"`
 }
 
-// Source identifies the data source of the volume. The zero value means an empty volume.
+// Source identifies the data source of the volume. The zero value means that the volume starts out
+// empty.
 type Source struct {
 	Group     string    `json:"group,omitempty"`
 	Kind      string    `json:"kind"`
@@ -33,108 +34,154 @@ type Source struct {
 	UID       types.UID `json:"uid,omitempty"`
 }
 
-// PersistentVolume holds the fields of the PersistentVolume that come neither from the request nor from the driver's response. Empty
-// fields are not set.
+// PersistentVolume holds the fields of the future PersistentVolume that come neither from the
+// request nor from the driver's response.
 type PersistentVolume struct {
-	Provisioner     string                                `json:"provisioner"`
-	Identity        string                                `json:"identity,omitempty"`
-	Translated      bool                                  `json:"translated,omitempty"`
-	PublishReadonly bool                                  `json:"publishReadonly,omitempty"`
-	AccessModes     []corev1.PersistentVolumeAccessMode   `json:"accessModes,omitempty"`
-	VolumeMode      *corev1.PersistentVolumeMode          `json:"volumeMode,omitempty"`
-	FSType          string                                `json:"fsType,omitempty"`
-	ReclaimPolicy   *corev1.PersistentVolumeReclaimPolicy `json:"reclaimPolicy,omitempty"`
-	MountOptions    []string                              `json:"mountOptions,omitempty"`
-	VACName         string                                `json:"volumeAttributesClassName,omitempty"`
-	Labels          map[string]string                     `json:"labels,omitempty"`
-	Annotations     map[string]string                     `json:"annotations,omitempty"`
+	// Provisioner is the provisioner that the StorageClass names.
+	Provisioner string `json:"provisioner"`
+	// Identity identifies the process that planned the request. It becomes a volume attribute.
+	Identity string `json:"identity,omitempty"`
+	// Translated reports whether the PersistentVolume is translated to its in-tree form.
+	Translated bool `json:"translated,omitempty"`
+	// PublishReadonly makes a ReadOnlyMany PersistentVolume read-only.
+	PublishReadonly bool `json:"publishReadonly,omitempty"`
+
+	AccessModes   []corev1.PersistentVolumeAccessMode   `json:"accessModes,omitempty"`
+	VolumeMode    *corev1.PersistentVolumeMode          `json:"volumeMode,omitempty"`
+	FSType        string                                `json:"fsType,omitempty"`
+	ReclaimPolicy *corev1.PersistentVolumeReclaimPolicy `json:"reclaimPolicy,omitempty"`
+	MountOptions  []string                              `json:"mountOptions,omitempty"`
+	VACName       string                                `json:"volumeAttributesClassName,omitempty"`
+	Labels        map[string]string                     `json:"labels,omitempty"`
+	Annotations   map[string]string                     `json:"annotations,omitempty"`
 }
 
-// Operation is what another process needs to repeat a CreateVolume request and to save the PersistentVolume, even if the claim and the
-// class have been changed or deleted. It contains no secret values.
+// Operation is what another process needs to repeat a CreateVolume request and to save the
+// PersistentVolume, even if the claim and its class have been changed or deleted. It contains no
+// secret values.
 type Operation struct {
-	// Driver is the name of the CSI driver. Node is set in node deployment only.
+	// Driver is the name of the CSI driver.
 	Driver string `json:"driver"`
-	Node   string `json:"node,omitempty"`
-	// Claim is the PersistentVolumeClaim, Class its StorageClass.
+	// Node is the node on which the sidecar runs with --node-deployment. Otherwise it is empty.
+	Node string `json:"node,omitempty"`
+	// Claim is the PersistentVolumeClaim.
 	Claim Object `json:"claim"`
+	// Class is the claim's StorageClass.
 	Class Object `json:"class"`
 	// VolumeName is the name in the request and the name of the PersistentVolume.
 	VolumeName string `json:"volumeName"`
 	// Request is the CreateVolume request. Its secrets are never encoded.
 	Request *csi.CreateVolumeRequest `json:"-"`
-	// TopologyReduced is set if the topology requirement was too long: the request has only its first preferred term. The
-	// requirement must then be computed again from the topology of the cluster, with that term first.
+	// TopologyReduced reports that the topology requirement was too long to record, so the request
+	// has only its first preferred term. The requirement must then be computed again from the
+	// topology of the cluster, with that term first.
 	TopologyReduced bool `json:"topologyReduced,omitempty"`
-	// Secrets are references; nil means none.
+	// Secrets refers to the Secrets that the volume uses. A reference is nil if it isn't needed.
 	Secrets volume.SecretRefs `json:"-"`
 	Source  Source            `json:"source,omitzero"`
-	// SelectedNode is the node that the request was made for; empty means none. Reschedulable is set if the scheduler may
-	// select another one.
-	SelectedNode     string           `json:"selectedNode,omitempty"`
+	// SelectedNode is the node that the request was made for, if any.
+	SelectedNode string `json:"selectedNode,omitempty"`
+	// Reschedulable reports whether the scheduler may select another node.
 	Reschedulable    bool             `json:"reschedulable,omitempty"`
 	PersistentVolume PersistentVolume `json:"persistentVolume"`
 
-	// ClassDigest and Progress are stored in an annotation of their own.
-	ClassDigest string                `json:"-"`
-	Progress    provisioning.Progress `json:"-"`
-	// Takeover is set for an operation that Listener.Recovered is called with.
+	// ClassDigest is a hash of the StorageClass. It is stored in the Lease's status annotation.
+	ClassDigest string `json:"-"`
+	// Progress is what has happened to the operation so far. It is stored in the same annotation.
+	Progress provisioning.Progress `json:"-"`
+	// Takeover describes how this process took the operation over from another. It is set in the
+	// operations that are passed to Listener.Recovered.
 	Takeover provisioning.Takeover `json:"-"`
 }
 
-// Of returns the operation of a plan, without Driver and Node. It shares memory with the plan, which is read-only.
-func Of(p *provisioning.Plan) Operation {
+// Of returns the operation for a plan, without Driver and Node. The result shares memory with the
+// plan, which must not be modified.
+func Of(plan *provisioning.Plan) Operation {
 	op := Operation{
-		Claim:           Object{Namespace: p.Claim.Namespace, Name: p.Claim.Name, UID: p.Claim.UID},
-		Class:           Object{Name: p.Class.Name, UID: p.Class.UID},
-		VolumeName:      p.VolumeName(),
-		Request:         p.Request,
-		TopologyReduced: p.TopologyReduced,
-		ClassDigest:     p.ClassDigest,
-		Secrets:         p.Secrets,
-		SelectedNode:    p.SelectedNode,
-		Reschedulable:   p.Reschedulable,
+		Claim:           Object{Namespace: plan.Claim.Namespace, Name: plan.Claim.Name, UID: plan.Claim.UID},
+		Class:           Object{Name: plan.Class.Name, UID: plan.Class.UID},
+		VolumeName:      plan.VolumeName(),
+		Request:         plan.Request,
+		TopologyReduced: plan.TopologyReduced,
+		ClassDigest:     plan.ClassDigest,
+		Secrets:         plan.Secrets,
+		SelectedNode:    plan.SelectedNode,
+		Reschedulable:   plan.Reschedulable,
 		PersistentVolume: PersistentVolume{
-			Provisioner: p.Class.Provisioner, Identity: p.Identity, Translated: p.Translated, PublishReadonly: p.PublishReadonly,
-			AccessModes: p.Claim.Spec.AccessModes, VolumeMode: p.Claim.Spec.VolumeMode, FSType: p.FSType,
-			ReclaimPolicy: p.Class.ReclaimPolicy, MountOptions: p.Class.MountOptions, VACName: p.VACName,
-			Labels: p.Labels, Annotations: p.Annotations,
+			Provisioner:     plan.Class.Provisioner,
+			Identity:        plan.Identity,
+			Translated:      plan.Translated,
+			PublishReadonly: plan.PublishReadonly,
+			AccessModes:     plan.Claim.Spec.AccessModes,
+			VolumeMode:      plan.Claim.Spec.VolumeMode,
+			FSType:          plan.FSType,
+			ReclaimPolicy:   plan.Class.ReclaimPolicy,
+			MountOptions:    plan.Class.MountOptions,
+			VACName:         plan.VACName,
+			Labels:          plan.Labels,
+			Annotations:     plan.Annotations,
 		},
 	}
-	if ref := p.Source; ref.Kind != source.None {
-		op.Source = Source{Group: ref.Group, Kind: ref.KindName, Namespace: ref.Namespace, Name: ref.Name, UID: p.SourceUID}
+
+	if ref := plan.Source; ref.Kind != source.None {
+		op.Source = Source{
+			Group:     ref.Group,
+			Kind:      ref.KindName,
+			Namespace: ref.Namespace,
+			Name:      ref.Name,
+			UID:       plan.SourceUID,
+		}
 	}
 	return op
 }
 
-// Plan is the reverse of Of. The claim and the class have only the fields that an operation holds.
+// Plan is the reverse of Of. The plan's claim and class have only the fields that an operation
+// stores.
 func (op Operation) Plan() *provisioning.Plan {
 	pv := op.PersistentVolume
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: op.Claim.Namespace, Name: op.Claim.Name, UID: op.Claim.UID},
 		Spec: corev1.PersistentVolumeClaimSpec{
-			StorageClassName: &op.Class.Name, AccessModes: pv.AccessModes, VolumeMode: pv.VolumeMode, DataSourceRef: op.Source.reference(),
+			StorageClassName: &op.Class.Name,
+			AccessModes:      pv.AccessModes,
+			VolumeMode:       pv.VolumeMode,
+			DataSourceRef:    op.Source.reference(),
 		},
 	}
 	if ref := claim.Spec.DataSourceRef; ref != nil && *ref.Namespace == op.Claim.Namespace {
 		claim.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: ref.APIGroup, Kind: ref.Kind, Name: ref.Name}
 	}
-	p := &provisioning.Plan{
+
+	plan := &provisioning.Plan{
 		Claim: claim,
 		Class: &storagev1.StorageClass{
-			ObjectMeta:  metav1.ObjectMeta{Name: op.Class.Name, UID: op.Class.UID},
-			Provisioner: pv.Provisioner, ReclaimPolicy: pv.ReclaimPolicy, MountOptions: pv.MountOptions,
+			ObjectMeta:    metav1.ObjectMeta{Name: op.Class.Name, UID: op.Class.UID},
+			Provisioner:   pv.Provisioner,
+			ReclaimPolicy: pv.ReclaimPolicy,
+			MountOptions:  pv.MountOptions,
 		},
-		ClassDigest: op.ClassDigest,
-		Request:     op.Request, TopologyReduced: op.TopologyReduced, Secrets: op.Secrets, SourceUID: op.Source.UID,
-		SelectedNode: op.SelectedNode, Reschedulable: op.Reschedulable, FSType: pv.FSType, VACName: pv.VACName,
-		Labels: pv.Labels, Annotations: pv.Annotations, Translated: pv.Translated, Identity: pv.Identity, PublishReadonly: pv.PublishReadonly,
+		ClassDigest:     op.ClassDigest,
+		Request:         op.Request,
+		TopologyReduced: op.TopologyReduced,
+		Secrets:         op.Secrets,
+		SourceUID:       op.Source.UID,
+		SelectedNode:    op.SelectedNode,
+		Reschedulable:   op.Reschedulable,
+		FSType:          pv.FSType,
+		VACName:         pv.VACName,
+		Labels:          pv.Labels,
+		Annotations:     pv.Annotations,
+		Translated:      pv.Translated,
+		Identity:        pv.Identity,
+		PublishReadonly: pv.PublishReadonly,
 	}
-	p.Source, _ = source.Of(claim, true) // references across namespaces were checked when the operation began
-	return p
+
+	// A reference to another namespace was already checked when the operation began.
+	plan.Source, _ = source.Of(claim, true)
+	return plan
 }
 
-// reference returns the dataSourceRef of the claim, nil for an empty volume.
+// reference returns the source as the dataSourceRef of a claim, or nil if there is no source.
 func (s Source) reference() *corev1.TypedObjectReference {
 	if s.Kind == "" {
 		return nil

@@ -13,14 +13,17 @@ import (
 )
 
 const (
-	// recordWait is how long a call waits for its record, and maxWait how long a deletion waits for the clearing of one,
+	// recordWait is how long a CreateVolume call waits for its operation to be recorded in a Lease,
 	// if the API server gives no definite answer.
 	recordWait = 5 * time.Second
-	maxWait    = 30 * time.Second
+	// maxWait is how long the deletion of a volume waits for its record to be cleared in that case.
+	// It also limits the search for existing Leases.
+	maxWait = 30 * time.Second
 	// retryStart and retryMax bound the exponential backoff after failed requests.
 	retryStart = 250 * time.Millisecond
 	retryMax   = 30 * time.Second
-	// outageExpiry ends an outage that no failure confirms any more. It is longer than a retry with its delay.
+	// outageExpiry is how long after its last failure an outage is considered over. It is longer
+	// than a retry and its backoff together.
 	outageExpiry = 2 * retryMax
 )
 
@@ -29,34 +32,47 @@ var (
 	errNoAnswer = fmt.Errorf("the Lease was not written within %s", recordWait)
 )
 
-// outage is a series of failed requests of one kind. All claims share it, so that they wait for it once and not each.
-// The zero value means that the last request has succeeded.
+// outage is a series of failed requests of one kind, such as the creation of Leases. All claims
+// share it, so that they wait only once and not each in turn. The zero value means that the last
+// request succeeded.
 type outage struct {
-	err         error
-	since, last time.Time // start of the first failed request, end of the last
-	failures    int
-	retryAt     time.Time
-	// paused reports that no retries confirm the outage, so it must not expire.
+	// err is the error of the latest request.
+	err error
+	// since is when the first failed request was sent.
+	since time.Time
+	// last is when the latest failed request ended.
+	last time.Time
+	// failures counts the steps of the backoff, which ends at retryAt.
+	failures int
+	retryAt  time.Time
+	// paused reports that the retries are paused. The outage must not expire then, although no new
+	// failures occur.
 	paused bool
 }
 
+// fail adds a failed request to the outage, or starts a new outage, and advances the backoff.
 func (o *outage) fail(err error, sent, now time.Time) {
 	if o.cause(sent) == nil {
 		*o = outage{since: sent}
 	}
-	if apierr.Refused(err) && !apierr.Refused(o.err) { // an API server that starts refuses everything for a moment
+
+	// Restart the backoff at the first refusal, because an API server that is starting refuses
+	// everything for a moment.
+	if apierr.Refused(err) && !apierr.Refused(o.err) {
 		o.failures = 0
 		o.retryAt = time.Time{}
 	}
 	o.err = err
 	o.last = now
-	if !now.Before(o.retryAt) { // concurrent requests count as one
+
+	// Concurrent requests count as one failure.
+	if !now.Before(o.retryAt) {
 		o.retryAt = now.Add(backoff.Delay(retryStart, retryMax, o.failures))
 		o.failures++
 	}
 }
 
-// cause returns the last error, nil if there is no outage.
+// cause returns the latest error, or nil if there is no outage.
 func (o *outage) cause(now time.Time) error {
 	if !o.paused && now.Sub(o.last) > outageExpiry {
 		return nil
@@ -64,7 +80,8 @@ func (o *outage) cause(now time.Time) error {
 	return o.err
 }
 
-// deadline returns when a wait that began at start must end, if it may take that long.
+// deadline returns when a wait that began at start, and may last for longest, must end. The wait
+// counts from the start of the outage if that is earlier, and a refusal ends it immediately.
 func (o *outage) deadline(start, now time.Time, longest time.Duration) time.Time {
 	switch err := o.cause(now); {
 	case apierr.Refused(err):
@@ -75,23 +92,24 @@ func (o *outage) deadline(start, now time.Time, longest time.Duration) time.Time
 	return start.Add(longest)
 }
 
-// outlasts reports whether waits of that length for these requests have ended.
+// outlasts reports whether a wait of the given length would end immediately, because the outage has
+// lasted that long or the requests are refused.
 func (o *outage) outlasts(wait time.Duration, now time.Time) bool {
 	return !now.Before(o.deadline(now, now, wait))
 }
 
-// failsOpen reports whether no call waits for these requests any more.
+// failsOpen reports whether CreateVolume calls go ahead without waiting for these requests.
 func (o *outage) failsOpen(now time.Time) bool { return o.outlasts(recordWait, now) }
 
-// Only the message tells the causes of a 403 apart. All of them fail open, whatever it says.
-
-func lacksRight(err error) bool {
+// lacksPermission reports whether RBAC denied a request for Leases. Only the message distinguishes that
+// from other causes of a 403. The Store fails open for all of them.
+func lacksPermission(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), ` resource "leases" in API group `)
 }
 
-// withRule adds the missing RBAC rule to the error of a request with that verb.
+// withRule adds the missing RBAC rule to err if a request with the given verb lacked permission.
 func withRule(err error, verb string) error {
-	if !lacksRight(err) {
+	if !lacksPermission(err) {
 		return err
 	}
 	const rule = `{apiGroups: ["coordination.k8s.io"], resources: [leases], verbs: [%s]}`

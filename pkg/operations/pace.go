@@ -6,34 +6,47 @@ import (
 )
 
 const (
-	// fewRequests and manyRequests bound the concurrent requests while they are paced. An API server with a quarter of the
-	// default capacity has seven seats for all leader elections.
+	// fewRequests and manyRequests are the lowest and the highest limit for concurrent requests. An
+	// API server with a quarter of the default capacity has only seven seats (in API Priority and
+	// Fairness) for all leader elections.
 	fewRequests  = 4
 	manyRequests = 64
-	// slowAnswer is the time after which a request is taken to have waited in a queue, where others wait behind it.
+	// slowAnswer is the latency above which a request is assumed to have waited in a queue of the
+	// API server, with other requests behind it.
 	slowAnswer = 500 * time.Millisecond
 )
 
-// pace limits the concurrent requests for Leases, and knows whether records come too late to wait for them. It sends
-// nothing. Store.mu guards it.
+// pace limits the concurrent requests for the Leases that record operations. It also tracks whether
+// records are late, which means that writing them takes longer than a CreateVolume call should
+// wait. It sends no requests itself, and Store.mu guards it.
 //
-// The limit is here and not in the transport, so that a write that has become needless while it waited is not sent.
+// The limit is applied here and not in the transport, so that a write isn't sent if it has become
+// unnecessary while it waited.
 type pace struct {
-	// always is Config.SharesElectionPriority. Without it, the limit applies only while records are late.
-	always bool
+	// alwaysLimited is Config.SharesElectionPriority. If it is false, the limit applies only while
+	// records are late.
+	alwaysLimited bool
 
-	limit, running       int
-	shrunkAt, answeredAt time.Time
-	waiting              []*slot // for a request to end, the oldest first
+	// limit is how many requests may run at once. It adapts to the API server's latency.
+	limit   int
+	running int
+	// shrunkAt is when a slow response last halved the limit.
+	shrunkAt time.Time
+	// answeredAt is when the latest request ended.
+	answeredAt time.Time
+	// waiting holds the slots (Leases) whose requests are waiting for their turn, oldest first.
+	waiting []*slot
 
-	// lateAt is the last sign that a record takes longer than recordWait; zero after a sign of the opposite.
+	// lateAt is the time of the latest sign that a record takes longer than recordWait. It is reset
+	// to zero when records are on time again.
 	lateAt time.Time
-	// probe is the Lease whose write was slow. While it has no operation it is written again, so that the
-	// store notices the API server's recovery before a claim has to wait for it.
+	// probe is the slot whose write was slow. While it has no operation, its Lease is rewritten
+	// periodically, so that the Store notices the API server's recovery without making a claim
+	// wait.
 	probe *slot
 }
 
-// isLate reports whether claims go on without waiting for their records.
+// isLate reports whether records are late, so that claims proceed without waiting for them.
 func (p *pace) isLate(now time.Time) bool { return now.Sub(p.lateAt) <= outageExpiry }
 
 // missed notes that a claim has waited for its record in vain.
@@ -44,18 +57,19 @@ func (p *pace) missed(now time.Time) {
 
 // hasRoom reports whether another request may start.
 func (p *pace) hasRoom(now time.Time) bool {
-	return p.running < max(p.limit, fewRequests) || !p.always && !p.isLate(now)
+	return p.running < max(p.limit, fewRequests) || !p.alwaysLimited && !p.isLate(now)
 }
 
+// started counts a request as running.
 func (p *pace) started(now time.Time) {
 	if p.running == 0 && now.Sub(p.answeredAt) > recordWait {
-		p.limit = fewRequests // earlier answers say nothing about the API server now
+		p.limit = fewRequests // Old responses say nothing about the API server's current load.
 	}
 	p.running++
 }
 
-// answered doubles the limit with each round of quick answers that others have waited for, and halves it with each
-// round of slow ones.
+// answered counts a request as ended, and adapts the limit. A round of quick responses doubles the
+// limit if other requests are waiting, and a round of slow responses halves it.
 func (p *pace) answered(sent, now time.Time, err error) {
 	p.running--
 	p.answeredAt = now
@@ -68,7 +82,8 @@ func (p *pace) answered(sent, now time.Time, err error) {
 	}
 }
 
-// written notes a successful write. Records stay late as long as some wait for their turn.
+// written notes a successful write, and updates whether records are late. Late records stay late
+// for as long as a caller is waiting for a queued request.
 func (p *pace) written(by *slot, sent, now time.Time) {
 	if now.Sub(sent) >= recordWait || p.isLate(now) && slices.ContainsFunc(p.waiting, isAwaited) {
 		p.lateAt = now
@@ -86,7 +101,8 @@ func (p *pace) push(slot *slot) {
 	}
 }
 
-// pop returns the slot whose request may start now, nil for none. Those that somebody waits for go first.
+// pop returns a slot whose request may start now, or nil if there is none. Slots that a caller is
+// waiting for go first.
 func (p *pace) pop(now time.Time) *slot {
 	if len(p.waiting) == 0 || !p.hasRoom(now) {
 		return nil

@@ -6,7 +6,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// RecordsOf is ListByLabel for Leases that the caller has read, in their order.
+// RecordsOf returns the CreateVolume operations that are recorded in the given Leases, in the same
+// order, and skips all other Leases. It is like ListByLabel, for a caller that has already read the
+// Leases.
 func (r Reader) RecordsOf(leases []*coordinationv1.Lease) []Record {
 	var records []Record
 	for _, lease := range leases {

@@ -19,25 +19,33 @@ import (
 // requestTimeout is the timeout of one request.
 const requestTimeout = 10 * time.Second
 
-// request is a request for the Lease of a slot, with a copy of what it needs of the slot.
+// request is an API request for one of the Leases that record CreateVolume operations. It has a
+// copy of what it needs from the slot (the Store's state for that Lease), because it is sent
+// without holding Store.mu.
 type request struct {
 	verb  verb
 	slot  *slot
 	lease *coordinationv1.Lease
-	// entry is the operation that a create or update writes, with its subject and content at that time; nil if it clears the Lease.
-	entry   *entry
+	// entry is the operation that a create or an update writes. It is nil if the request clears the
+	// Lease, or doesn't write it.
+	entry *entry
+	// subject and content are those of entry when the request started.
 	subject subject
 	content content
-	// renewAfter is how long the write lasts until its renewal.
+	// renewAfter is the time from this write to the next renewal.
 	renewAfter time.Duration
-	// confirms is the operation for which the Lease is read although no write has conflicted; nil for none.
+	// confirms is set if the Lease is read to confirm that it still has this operation, and not
+	// because of a conflict.
 	confirms *entry
-	// before has the subjects of the slot before the request.
-	before           []subject
-	acquired, sentAt time.Time
+	// subjectsBefore identifies the records that the Lease may have contained before the request.
+	subjectsBefore []subject
+	// acquired becomes the acquireTime of the Lease.
+	acquired time.Time
+	sentAt   time.Time
 }
 
-// start sends a request for the slot, or has the slot wait for its turn. mu is held.
+// start sends a request for the slot, or queues the slot if too many requests are running. The
+// caller must hold mu.
 func (s *Store) start(slot *slot, v verb) {
 	now := time.Now()
 	if v.isPaced() {
@@ -47,7 +55,8 @@ func (s *Store) start(slot *slot, v verb) {
 		}
 		s.pace.started(now)
 	}
-	r := request{verb: v, slot: slot, lease: slot.lease, before: slot.subjects, acquired: now, sentAt: now}
+
+	r := request{verb: v, slot: slot, lease: slot.lease, subjectsBefore: slot.subjects, acquired: now, sentAt: now}
 	r.renewAfter = renewEvery
 	if v == getLease && !slot.stale {
 		r.confirms = slot.entry
@@ -62,14 +71,16 @@ func (s *Store) start(slot *slot, v verb) {
 			slot.subjects = append(slot.subjects, e.subject)
 		}
 	}
+
 	slot.inFlight = true
 	s.send(r)
 }
 
-// do sends the request. The Lease is nil after a deletion.
+// do sends the request and returns the resulting Lease, which is nil after a deletion.
 func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	name := s.cfg.names().leaseName(r.slot.number)
 	switch r.verb {
 	case getLease:
@@ -78,25 +89,31 @@ func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error
 		unchanged := &metav1.Preconditions{UID: &r.lease.UID, ResourceVersion: &r.lease.ResourceVersion}
 		return nil, s.cfg.Leases.Delete(ctx, name, metav1.DeleteOptions{Preconditions: unchanged})
 	case createLease, updateLease, noRequest:
+		// Writes are handled below.
 	}
+
 	lease := cmp.Or(r.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
 	if err := s.cfg.fill(lease, r.content, r.acquired, r.sentAt); err != nil {
 		return nil, err
 	}
 	lease.Spec.LeaseDurationSeconds = new(int32(math.Ceil((r.renewAfter + renewalGrace).Seconds())))
+
 	if r.verb == createLease {
 		return s.cfg.Leases.Create(ctx, lease, metav1.CreateOptions{})
 	}
-	// One empty entry clears the managed fields, so that the API server does not compute them for each write:
+	// A single empty entry clears the managed fields, so that the API server doesn't compute them
+	// for each write:
 	// https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields
 	lease.ManagedFields = []metav1.ManagedFieldsEntry{{}}
 	return s.cfg.Leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 
-// handle updates the slot from the result of its request, and wakes those who wait for it.
+// handle updates the slot from the result of its request, wakes the callers that are waiting for
+// it, and schedules the next request.
 func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
 	s.mu.Lock()
 	defer s.unlock()
+
 	slot := r.slot
 	slot.inFlight = false
 	slot.answeredAt = time.Now()
@@ -106,6 +123,7 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	for _, about := range slot.subjects {
 		s.wakeDeletion(about.claim)
 	}
+
 	switch {
 	case r.verb == deleteLease && err == nil, r.verb != createLease && apierrors.IsNotFound(err):
 		s.handleGone(slot)
@@ -121,6 +139,7 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	default:
 		s.handleFailure(r, withRule(err, string(r.verb)))
 	}
+
 	if slot.entry != nil {
 		signal(slot.entry.changed)
 	}
@@ -130,6 +149,7 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	s.schedule(slot)
 }
 
+// handleWritten handles a successful create or update.
 func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	slot := r.slot
 	slot.lease = lease
@@ -140,6 +160,7 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	} else {
 		s.writes = outage{}
 	}
+
 	slot.subjects = nil
 	slot.awaited = false
 	if slot.finished != r.entry && !time.Now().Before(slot.holdUntil()) {
@@ -148,8 +169,11 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	if r.entry == nil {
 		return
 	}
+
 	slot.subjects = []subject{r.subject}
-	// If the clocks differ, a later process would take the first record for a copy. The next write adds the UID.
+	// The first record in a new Lease lacks the Lease's UID. If our clock differs from the API
+	// server's, a later process would mistake it for a copy from a backup. It then doesn't count as
+	// stored until the next write has added the UID.
 	if r.verb != createLease || isAsCreated(lease) {
 		r.entry.stored = r.content
 		r.entry.storedAt = r.sentAt
@@ -162,7 +186,8 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 func (s *Store) handleConfirmation(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
 	e := r.confirms
 	if err != nil {
-		// A renewal tells the same, and only its failure shows that operations can't be recorded.
+		// Renew the record instead. A renewal reveals the same changes, and only a failed write
+		// shows that operations can't be recorded.
 		e.storedAt = time.Time{}
 		return
 	}
@@ -174,28 +199,34 @@ func (s *Store) handleConfirmation(logger klog.Logger, r request, lease *coordin
 	s.handleRead(logger, r.slot, lease)
 }
 
-// handleFailure sets the backoff after a failed request. The subjects keep what the request may have written, unless it
-// was refused: after a timeout or a 5xx the record may be in the Lease, and Retain and VolumeEnded must wait for it.
+// handleFailure sets the backoff after a failed request. The slot keeps the subject of the record
+// that the request tried to write, unless the request was refused. After a timeout or a 5xx
+// response, the record may be in the Lease, so Retain and VolumeEnded must wait for it.
 func (s *Store) handleFailure(r request, err error) {
 	slot := r.slot
 	now := time.Now()
 	conflict := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
 	slot.stale = slot.stale || conflict
 	slot.failure.fail(err, r.sentAt, now)
-	if conflict && slot.failure.failures == 1 { // usually the write of somebody else
+	if conflict && slot.failure.failures == 1 {
+		// A first conflict usually means that somebody else wrote the Lease, so read it at once.
 		slot.failure.retryAt = now
 		return
 	}
-	slot.awaited = false // until somebody still waits
+
+	// A caller that is still waiting sets this again.
+	slot.awaited = false
 	shared := &s.writes
 	if slot.lease == nil {
 		shared = &s.creates
 	}
 	shared.fail(err, r.sentAt, now)
 	slot.failure.retryAt = later(slot.failure.retryAt, shared.retryAt)
+
 	if apierr.Refused(err) {
-		slot.subjects = r.before
-		// Admission may refuse a create before it would show that an earlier one has arrived.
+		slot.subjects = r.subjectsBefore
+		// An earlier create may have succeeded without a response. Admission can refuse this one
+		// before the API server would report AlreadyExists, so the Lease has to be read.
 		slot.stale = slot.stale || slot.lease == nil && len(slot.subjects) > 0
 	}
 	if slot.lease == nil && shared.failsOpen(now) {
@@ -207,8 +238,9 @@ func (s *Store) handleFailure(r request, err error) {
 	}
 }
 
-// giveUpCreating lets the operation look for a free Lease. One slot keeps trying, to notice the end of the outage.
-// So does each whose record may have arrived.
+// giveUpCreating detaches the operation from a slot whose Lease can't be created, so that it can
+// look for a free Lease. One slot keeps trying, to notice the end of the outage. So does every slot
+// whose record may have been written.
 func (s *Store) giveUpCreating(failed *slot) {
 	detach(failed)
 	keepsTrying := func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }
@@ -217,13 +249,17 @@ func (s *Store) giveUpCreating(failed *slot) {
 	}
 }
 
+// handleGone handles a Lease that no longer exists. Deleting a Lease is one way for an
+// administrator to end its operation.
 func (s *Store) handleGone(slot *slot) {
 	s.stop(slot, Forgotten)
 	slot.lease = nil
 	slot.stale = false
 	slot.subjects = nil
+
 	switch {
 	case slot.entry != nil:
+		// The slot's operation hasn't been written yet, so the Lease is recreated for it.
 	case slot.failure.err != nil && s.creates.failsOpen(slot.answeredAt):
 		s.giveUpCreating(slot)
 	default:
@@ -241,19 +277,22 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 		}
 		return
 	}
+
+	// Another process has taken the Lease.
 	s.stop(slot, Lost)
 	unwritten := slot.entry
 	detach(slot)
 	s.observe(logger, slot, lease)
-	if f := slot.foreign; f != nil && f.op != nil {
-		f.state = leaseHeld // its holder has just written it, and may be the next leader
-		if unwritten != nil && unwritten.state == Waiting && unwritten.claim == f.op.Claim.UID {
+	if other := slot.foreign; other != nil && other.op != nil {
+		other.state = leaseHeld // Its holder has just written it, and may be the next leader.
+		if unwritten != nil && unwritten.state == Waiting && unwritten.claim == other.op.Claim.UID {
 			unwritten.state = Lost
 		}
 	}
 }
 
-// stop ends the operation in the slot if its record was removed by somebody else. mu is held.
+// stop handles a record that somebody else has removed or taken over. If the slot's operation was
+// already in the Lease, it gets the given state and leaves the slot. The caller must hold mu.
 func (s *Store) stop(slot *slot, state State) {
 	slot.finished = nil
 	if e := slot.entry; e != nil && e.isInLease() {

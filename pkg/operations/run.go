@@ -13,18 +13,21 @@ import (
 )
 
 const (
-	// backgroundQPS limits the requests that nobody waits for, so that they do not delay first records. It is enough to
-	// renew maxLeases.
+	// backgroundQPS limits the requests that nobody waits for, such as renewals, so that they don't
+	// delay the records of new operations. It is enough to renew maxLeases.
 	backgroundQPS = 100
-	// deleteAtStop limits the time for which a stop, and so the next leader, waits for the deletion of free Leases.
+	// deleteAtStop limits how long a shutdown, and therefore the next leader, waits for the
+	// deletion of free Leases.
 	deleteAtStop = time.Second
 )
 
-// Run takes over the operations of earlier processes and writes the Leases until ctx ends. It returns when the last
-// request has ended. It may be called once.
+// Run takes over the CreateVolume operations of earlier processes, and writes the Leases that
+// record operations until ctx ends. It returns when the last request has ended. It must not be
+// called more than once.
 func (s *Store) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	s.setSender(func(r request) {
 		running.Go(func() {
 			var lease *coordinationv1.Lease
@@ -37,6 +40,7 @@ func (s *Store) Run(ctx context.Context) {
 	})
 	running.Go(func() { s.sendInBackground(ctx) })
 	loop.Restart(ctx, "operations", s.discover)
+
 	s.setSender(nil)
 	close(s.stopped)
 	s.background.ShutDown()
@@ -48,6 +52,7 @@ func (s *Store) setSender(send func(request)) {
 	s.send = send
 }
 
+// sendInBackground starts the requests that nobody waits for, at a limited rate.
 func (s *Store) sendInBackground(ctx context.Context) {
 	limiter := flowcontrol.NewTokenBucketRateLimiter(backgroundQPS, backgroundQPS)
 	for limiter.Wait(ctx) == nil {
@@ -64,13 +69,15 @@ func (s *Store) sendInBackground(ctx context.Context) {
 	}
 }
 
-// schedule must be called after each change of a slot. It sees to its next request. mu is held.
+// schedule arranges the next request of a slot, which is the Store's state for one Lease. It must
+// be called after each change of a slot. The caller must hold mu.
 func (s *Store) schedule(slot *slot) {
 	if slot.isNeedless() && s.slots[slot.number] == slot {
 		delete(s.slots, slot.number)
 	}
 	switch v := s.due(slot); {
 	case v == noRequest:
+		// If a request is needed later, the slot's timer calls schedule again.
 	case !slot.awaited:
 		s.background.Add(slot)
 	default:
@@ -78,7 +85,8 @@ func (s *Store) schedule(slot *slot) {
 	}
 }
 
-// startWaiting starts the requests whose turn has come, if they are still needed. mu is held.
+// startWaiting starts the queued requests whose turn has come, if they are still needed. The caller
+// must hold mu.
 func (s *Store) startWaiting() {
 	for slot := s.pace.pop(time.Now()); slot != nil; slot = s.pace.pop(time.Now()) {
 		if v := s.due(slot); v != noRequest {
@@ -93,34 +101,43 @@ func (s *Store) scheduleAll() {
 	}
 }
 
-// hurry is schedule for a slot whose next write somebody waits for. mu is held.
+// hurry is like schedule, but bypasses the background queue because a caller is waiting for the
+// slot's next request. The caller must hold mu.
 func (s *Store) hurry(slot *slot) {
 	slot.awaited = true
 	s.schedule(slot)
 }
 
-// due returns the request that the slot needs now. For a later one it sets the slot's timer. mu is held.
+// due returns the request that the slot needs now, or noRequest. If the slot needs a request later,
+// due sets its timer. The caller must hold mu.
 func (s *Store) due(slot *slot) verb {
 	now := time.Now()
 	keepFree := deleteAfter
 	if s.stopping || now.Sub(s.quotaExceededAt) < deleteAfter {
-		keepFree = 0 // other programs in the namespace need Leases too
+		keepFree = 0 // Other programs in the namespace need Leases too.
 	}
-	v, at := slot.next(keepFree, now)
+
+	next, at := slot.next(keepFree, now)
 	switch {
-	case v != deleteLease, s.stopping:
+	case next != deleteLease, s.stopping:
+		// Only deletions are replaced or postponed, and not during a shutdown.
 	case slot == s.pace.probe && s.pace.isLate(now):
-		v = updateLease
+		// Rewrite this free Lease instead, to find out whether writes are quick again.
+		next = updateLease
 		at = slot.answeredAt.Add(retryMax)
 	default:
 		at = later(at, s.deleteFailedAt.Add(deleteAfter))
 	}
+
 	switch wait := time.Until(at); {
-	case v == noRequest, s.send == nil, s.slots[slot.number] != slot:
-	case v == deleteLease && s.discovery.byName: // a search by name ends at a large gap
-	case v == deleteLease && s.stopping && !slot.awaited: // it has had its one attempt
+	case next == noRequest, s.send == nil, s.slots[slot.number] != slot:
+		// There is nothing to send, Run isn't running, or the slot has been dropped.
+	case next == deleteLease && s.discovery.byName:
+		// Keep the Lease, because a search by name ends at a large gap in the numbers.
+	case next == deleteLease && s.stopping && !slot.awaited:
+		// A shutdown makes only one attempt to delete each Lease.
 	case wait <= 0:
-		return v
+		return next
 	case slot.timer != nil:
 		slot.timer.Reset(wait)
 	default:
@@ -133,11 +150,13 @@ func (s *Store) due(slot *slot) verb {
 	return noRequest
 }
 
-// Release gives up the Leases of the outstanding operations, when no call is running any more. The next process then
-// adopts them at once, and knows that the end of this one has cut off no call. Flush waits for the writes.
+// Release gives up the Leases of the unfinished operations. Call it when no CreateVolume call is
+// running anymore. The next process then adopts them immediately, and knows that the shutdown
+// didn't interrupt a call. Use Flush to wait for the writes.
 func (s *Store) Release() {
 	s.mu.Lock()
 	defer s.unlock()
+
 	s.released = true
 	for _, e := range s.entries {
 		e.content.status.LeftBy = s.cfg.Identity
@@ -150,12 +169,14 @@ func (s *Store) Release() {
 	s.scheduleAll()
 }
 
-// Flush waits until the Leases contain what they should, or until ctx ends. It does not wait for writes that are refused.
-// After Release it then deletes the free Leases. It needs Run and may be called once.
+// Flush waits until the Leases contain what they should, or until ctx ends. It doesn't wait for
+// writes that are refused. If Release has been called, it then deletes the free Leases. Run must be
+// running, and Flush must not be called more than once.
 func (s *Store) Flush(ctx context.Context) {
 	if !s.awaitAnswers(ctx, s.flushed) {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, deleteAtStop)
 	defer cancel()
 	if s.deleteFree() {
@@ -163,7 +184,8 @@ func (s *Store) Flush(ctx context.Context) {
 	}
 }
 
-// awaitAnswers returns true when done does, and false if ctx ends first.
+// awaitAnswers waits until done returns true, and checks it after each response. It returns false
+// if ctx ends first.
 func (s *Store) awaitAnswers(ctx context.Context, done func() bool) bool {
 	for !done() {
 		select {
@@ -175,8 +197,9 @@ func (s *Store) awaitAnswers(ctx context.Context, done func() bool) bool {
 	return true
 }
 
-// deleteFree starts the deletions of a stop, and reports whether this is one. Their preconditions keep a Lease that another
-// process has begun to use. A process that is about to use one creates it again.
+// deleteFree starts to delete the free Leases if Release has been called, and reports whether it
+// has. Preconditions protect a Lease that another process has begun to use. A process that is about
+// to use a deleted Lease recreates it.
 func (s *Store) deleteFree() bool {
 	s.mu.Lock()
 	defer s.unlock()
@@ -190,20 +213,25 @@ func (s *Store) deleteFree() bool {
 	return s.stopping
 }
 
+// deleted reports whether all requests for free Leases have ended.
 func (s *Store) deleted() bool {
 	s.mu.Lock()
 	defer s.unlock()
 	return s.slots.find(func(slot *slot) bool { return slot.inFlight && slot.isFree() }) == nil
 }
 
+// flushed reports whether Flush has no more writes to wait for. It also hurries the clearing of
+// records whose operations have ended.
 func (s *Store) flushed() bool {
 	s.mu.Lock()
 	defer s.unlock()
+
 	now := time.Now()
 	flushed := true
 	for _, slot := range s.slots {
 		switch e := slot.wanted(now); {
 		case s.obstacleOf(slot).failsOpen(now):
+			// The writes are refused or have been failing for too long, so don't wait for them.
 		case e != nil:
 			flushed = flushed && e.stored == e.content
 		case len(slot.subjects) > 0:
@@ -214,7 +242,8 @@ func (s *Store) flushed() bool {
 	return flushed
 }
 
-// health returns why new operations are not recorded, nil if they are. mu is held.
+// health returns why new operations aren't being recorded, or nil if they are. The caller must hold
+// mu.
 func (s *Store) health() error {
 	now := time.Now()
 	switch {
@@ -232,13 +261,15 @@ func (s *Store) health() error {
 	return nil
 }
 
-// logHealth logs a change of the health. mu is held.
+// logHealth logs when recording starts to fail, and when it recovers. The caller must hold mu.
 func (s *Store) logHealth(logger klog.Logger) {
 	err := s.health()
 	switch {
 	case s.cfg.ReadOnly:
+		// Recording is disabled on purpose.
 	case err != nil && !s.failureLogged:
-		logger.Error(err, "Operations cannot be recorded: a volume may be orphaned if this process is killed during its CreateVolume call")
+		logger.Error(err,
+			"Operations cannot be recorded: a volume may be orphaned if this process is killed during its CreateVolume call")
 	case err == nil && s.failureLogged:
 		logger.Info("Operations can be recorded again")
 	}

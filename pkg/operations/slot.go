@@ -11,34 +11,38 @@ import (
 )
 
 const (
-	// maxLeases limits the Leases of a driver, or of one node in node deployment.
+	// maxLeases limits the operation Leases of a driver or, with --node-deployment, of one node.
 	maxLeases = 2000
-	// clearAfter is how long an ended operation stays in its Lease. An operation that begins in this time replaces it
-	// with one write instead of two.
+	// clearAfter is how long an ended operation stays in its Lease. An operation that begins during
+	// this time replaces it with one write instead of two.
 	clearAfter = time.Second
 	// deleteAfter is how long a free Lease is kept for reuse.
 	deleteAfter = 10 * time.Minute
 )
 
-// verb is a request for a Lease, by its name in RBAC.
+// verb is a kind of request for a Lease, spelled as in RBAC.
 type verb string
 
 const (
-	noRequest   verb = ""
-	getLease    verb = "get"
-	createLease verb = "create" // its record cannot name the UID of the Lease yet
-	updateLease verb = "update" // records, renews or clears
+	noRequest verb = ""
+	getLease  verb = "get"
+	// createLease writes the first record of a Lease, which can't name the Lease's UID yet.
+	createLease verb = "create"
+	// updateLease writes, renews or clears a record.
+	updateLease verb = "update"
 	deleteLease verb = "delete"
 )
 
-// isPaced reports whether the API server may queue such requests with those of leader elections.
+// isPaced reports whether such requests count toward the limit on concurrent requests, because the
+// API server may queue them together with those of leader elections.
 func (v verb) isPaced() bool { return v != deleteLease }
 
-// subject identifies what a record is about.
+// subject identifies the claim and the volume that a record is about.
 type subject struct {
 	claim  types.UID
 	volume string
-	// retains is set if a replay would save the PersistentVolume with Retain, so that it could not delete data.
+	// retains reports whether a replay of the record would save the PersistentVolume with the
+	// reclaim policy Retain, so that it couldn't delete data.
 	retains bool
 }
 
@@ -48,38 +52,51 @@ func subjectOf(op *Operation) subject {
 	return subject{claim: op.Claim.UID, volume: op.VolumeName, retains: retains}
 }
 
-// slot is one Lease: what it should contain, and what is known of it. It sends nothing. Store.mu guards it.
+// slot is the Store's state for one Lease: what the Lease should contain, and what is known about
+// it. A Lease holds the record of one CreateVolume operation at a time, and is then reused. A slot
+// sends no requests itself, and Store.mu guards it.
 //
-// Each write carries the resource version that was read last. So a write without a response can simply be repeated: if
-// the first one has arrived, the second conflicts, and the Lease is read.
+// Each write carries the resource version that was read last, so a write that got no response can
+// simply be repeated. If the first attempt succeeded, the second one conflicts, and the Lease is
+// read again.
 type slot struct {
+	// number is the suffix of the Lease's name.
 	number int
-	// entry is the operation that the Lease should contain, nil for none.
+	// entry is the operation that the Lease should contain, if any.
 	entry *entry
-	// foreign is set while the Lease is not at the disposal of this process.
+	// foreign is set while the Lease isn't available to this process, because it has the content of
+	// another process.
 	foreign *foreign
 
-	// lease is the Lease as last read or written, nil if it does not exist. It is stale after a conflict.
+	// lease is the Lease as it was last read or written, or nil if it doesn't exist.
 	lease *coordinationv1.Lease
+	// stale reports that the Lease must be read again, usually because a write has conflicted.
 	stale bool
-	// subjects has each record that the Lease may contain.
+	// subjects identifies each record that the Lease may contain. There can be several, because a
+	// failed write may have taken effect.
 	subjects []subject
 
 	// endedAt is when the last operation ended.
 	endedAt time.Time
-	// finished is that operation if its record stays to delay a deletion.
+	// finished is the last operation, if its record stays in the Lease to delay the deletion of its
+	// volume.
 	finished *entry
-	// awaited is set if somebody waits for the next write, or for a read that confirms the record.
+	// awaited reports whether a caller is waiting for the next write, or for a read that confirms
+	// the record.
 	awaited bool
 
-	queued     bool // in pace.waiting
-	inFlight   bool
-	answeredAt time.Time // of the last request
+	// queued reports whether the slot is in pace.waiting.
+	queued   bool
+	inFlight bool
+	// answeredAt is when the last request ended.
+	answeredAt time.Time
 	failure    outage
-	timer      *time.Timer
+	// timer schedules the slot again when its next request is due.
+	timer *time.Timer
 }
 
-// holdUntil returns until when the record of a finished operation stays, zero without one.
+// holdUntil returns until when the record of a finished operation stays, or zero if there is no
+// such record.
 func (s *slot) holdUntil() time.Time {
 	if s.finished == nil {
 		return time.Time{}
@@ -87,7 +104,8 @@ func (s *slot) holdUntil() time.Time {
 	return s.finished.content.status.EndsAt
 }
 
-// wanted returns the operation, outstanding or finished, that the Lease should contain now; nil for none.
+// wanted returns the operation, finished or not, that the Lease should contain now. It returns nil
+// if the Lease should be empty.
 func (s *slot) wanted(now time.Time) *entry {
 	if now.Before(s.holdUntil()) {
 		return s.finished
@@ -95,10 +113,11 @@ func (s *slot) wanted(now time.Time) *entry {
 	return s.entry
 }
 
-// next returns the next request and when it is due. keepFree is how long a free Lease stays.
+// next returns the next request and when it is due. keepFree is how long a free Lease is kept.
 func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	e := s.wanted(now)
 	retryAt := s.failure.retryAt
+
 	switch {
 	case s.inFlight, s.foreign != nil:
 		return noRequest, time.Time{}
@@ -111,6 +130,7 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	case e != nil && s.awaited && e.isStored(now) && e.needsConfirmation(now):
 		return getLease, retryAt
 	case e != nil:
+		// Renew the record, or clear it if it is finished and its time is up before then.
 		at := e.storedAt.Add(e.renewAfter)
 		if e == s.finished && s.holdUntil().Before(at) {
 			at = s.holdUntil()
@@ -119,13 +139,15 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	case s.isFree():
 		return deleteLease, s.answeredAt.Add(keepFree)
 	case !s.awaited:
+		// The Lease has to be cleared, but a new operation may overwrite it first.
 		retryAt = later(retryAt, s.endedAt.Add(clearAfter))
 	}
 	return updateLease, retryAt
 }
 
-// isFree reports whether the Lease has neither a record nor a holder. A failed write is repeated even if nobody needs it
-// any more, because its success ends the outage.
+// isFree reports whether the Lease has neither a record nor a holder. A slot whose last write
+// failed isn't free. That write is repeated even if nobody needs it anymore, because its success
+// ends the outage.
 func (s *slot) isFree() bool {
 	return s.entry == nil && len(s.subjects) == 0 && s.failure.err == nil && s.lease != nil && holderOf(s.lease) == ""
 }
@@ -147,8 +169,9 @@ func (s *slot) mayContain(claim types.UID) bool {
 // slots are the known Leases by their number, including those that other processes hold.
 type slots map[int]*slot
 
-// choose returns an available slot for an operation of the claim, nil if there is none. It prefers one with an ended
-// record, above all of this claim, because replacing a record saves clearing it.
+// choose returns an available slot for an operation of the claim, or nil if there is none. It
+// prefers a slot that still has an ended record, especially of the same claim, because replacing a
+// record saves the write that would clear it.
 func (s slots) choose(claim types.UID, now time.Time) *slot {
 	var best *slot
 	for _, slot := range s {
@@ -173,7 +196,7 @@ func (s slots) add() *slot {
 	return s[number]
 }
 
-// find returns a slot that matches, nil if there is none.
+// find returns any slot that matches, or nil if there is none.
 func (s slots) find(match func(*slot) bool) *slot {
 	for _, slot := range s {
 		if match(slot) {

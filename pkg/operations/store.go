@@ -18,14 +18,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Listener receives changes of operations. Its methods must not block; they may call the Store.
+// Listener is notified of changes to the CreateVolume operations that a Store records in Leases.
+// Its methods must not block, but they may call the Store.
 type Listener interface {
 	// Changed is called when Stopped, Ended or VolumeEnded may return another result for the claim.
 	Changed(claim types.UID)
-	// Recovered is called for an operation that another process began and that this process must finish. Its state is Recovered
-	// until End is called.
+	// Recovered is called for an operation that another process began and that this process must
+	// finish. The operation's state is Recovered until End is called.
 	Recovered(op Operation)
-	// Reported is called once for each Lease with an operation that no process holds and that cannot be replayed.
+	// Reported is called once for each Lease whose operation no process holds and that can't be
+	// replayed.
 	Reported(lease *coordinationv1.Lease, reason error)
 }
 
@@ -35,31 +37,37 @@ type Config struct {
 	Leases coordinationclient.LeaseInterface
 	// Deprecated: Rights is not needed.
 	Rights Rights
-	// LeaseName is the name of the leader lease, also without leader election. The names of all Leases begin with it.
+	// LeaseName is the name of the leader Lease, and is needed even without leader election. The
+	// names of all operation Leases begin with it.
 	LeaseName string
-	// Driver is the name of the CSI driver. Node is the name of the node in node deployment, else empty.
-	Driver, Node string
+	// Driver is the name of the CSI driver.
+	Driver string
+	// Node is the sidecar's node with --node-deployment. Otherwise it is empty.
+	Node string
 	// Identity is the holderIdentity of this process. It must be unique.
 	Identity string
-	// Exclusive is set if no other process works for the driver while Run does, because of leader election. All operations of
-	// earlier processes are then taken over at once.
+	// Exclusive means that leader election keeps other processes from working for the driver while
+	// Run is running. All operations of earlier processes are then taken over immediately.
 	Exclusive bool
-	// ForeignLeaderSince reports whether another program has held the leader lease since a record was written. It may have
-	// served the claim. Nil means no.
+	// ForeignLeaderSince reports whether another program has held the leader Lease since a record
+	// was written, and so may have served the claim. It is optional.
 	ForeignLeaderSince func(written time.Time) bool
-	// SamePod reports whether the holder is an earlier process of this pod, which has certainly ended. Nil means never.
+	// SamePod reports whether the holder is an earlier process of this pod, which has certainly
+	// ended. It is optional.
 	SamePod func(holder string) bool
-	// ReadOnly disables recording (--operation-leases=false). Operations of earlier processes are still taken over.
+	// ReadOnly disables recording (--operation-leases=false). The operations of earlier processes
+	// are still taken over.
 	ReadOnly bool
-	// SharesElectionPriority is set if the API server queues the requests for Leases together with the leader elections of
-	// the control plane. Few are then sent at a time, unless the answers are quick.
+	// SharesElectionPriority means that the API server queues the requests for Leases together with
+	// the leader elections of the control plane. The Store then sends only a few at a time, unless
+	// the responses are quick.
 	SharesElectionPriority bool
-	// KeepsConnection is set if nothing else uses the connection of Leases. The Store then sends a request each minute:
-	// an idle connection is closed after 90 seconds, and the next claim would wait for a handshake.
+	// KeepsConnection makes the Store send a request every minute. Set it if nothing else uses the
+	// connection of Leases. An idle connection is closed after 90 seconds, and the next claim would
+	// have to wait for a handshake.
 	KeepsConnection bool
-	// Labels are additional labels for the Leases. Nil means none.
-	Labels map[string]string
-	// Listener receives changes.
+	// Labels are optional, additional labels for the Leases.
+	Labels   map[string]string
 	Listener Listener
 }
 
@@ -80,6 +88,7 @@ func (c *Config) validate() error {
 		}
 	}
 	errs = append(errs, c.names().validate())
+
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("operations: %w", err)
 	}
@@ -89,7 +98,8 @@ func (c *Config) validate() error {
 func (c *Config) names() names { return names{lease: c.LeaseName, driver: c.Driver, node: c.Node} }
 
 var (
-	// ErrForgotten means that an administrator ended the operation: the Lease was deleted or annotated.
+	// ErrForgotten means that an administrator has ended the operation by deleting or annotating
+	// its Lease.
 	ErrForgotten = errors.New("an administrator ended the operation")
 	// ErrLost means that another process has taken over the operation.
 	ErrLost = errors.New("another process has taken over the operation")
@@ -99,83 +109,106 @@ var (
 type State int
 
 const (
-	// Waiting means that the operation is not recorded yet: the driver must not be called.
+	// Waiting means that the operation isn't recorded yet, so the driver must not be called.
 	Waiting State = iota
-	// Recorded means that the operation is in a Lease: a later process would find it.
+	// Recorded means that the operation is in a Lease, where a later process would find it.
 	Recorded
 	// Unprotected means that the operation cannot be recorded. The driver may be called.
 	Unprotected
-	// Recovered means that an earlier process began the operation and this one must finish it. The operation is the one
-	// that Listener.Recovered was called with.
+	// Recovered means that an earlier process began the operation, and that this process must
+	// finish it. Listener.Recovered receives that operation.
 	Recovered
-	// Lost means that another process has taken over the operation: this one must not continue it.
+	// Lost means that another process has taken over the operation, so this process must not
+	// continue it.
 	Lost
 	// Forgotten means that an administrator ended the operation.
 	Forgotten
 )
 
-// Status is the state of an operation. Err says why it is Waiting or Unprotected. It is nil if the API server has not
-// answered yet, or if Config.ReadOnly is set.
+// Status is the state of an operation, with its cause.
 type Status struct {
 	State State
-	Err   error
+	// Err says why the state is Waiting or Unprotected. It is nil if the API server hasn't
+	// responded yet, or if Config.ReadOnly is set.
+	Err error
 }
 
-// entry is the operation of a claim.
+// entry is the Store's state for the operation of one claim.
 type entry struct {
 	subject
 	// state is Waiting only until the first call may be made. Recovered, Lost and Forgotten are final.
 	state State
-	// content should be in the Lease. stored was written last, at storedAt.
-	content, stored content
-	storedAt        time.Time
+	// content is what the Lease should contain.
+	content content
+	// stored is what was last written successfully, at storedAt.
+	stored   content
+	storedAt time.Time
 	// renewAfter is the time from storedAt to the next renewal.
 	renewAfter time.Duration
 	// confirmedAt is when the Lease was last known to have the operation, from a write or a read.
 	confirmedAt time.Time
-	// encoded is the latest operation that fits into a Lease; nil for none.
+	// encoded is the latest version of the operation that fits into a Lease, if any.
 	encoded *encoding
 	// tooLarge is why the latest request cannot be recorded.
 	tooLarge error
-	since    time.Time
-	slot     *slot
-	changed  chan struct{} // wakes the caller that waits for the write
+	// since is when this process began or adopted the operation.
+	since time.Time
+	// slot stands for the Lease that is assigned to the operation, if any.
+	slot *slot
+	// changed wakes the caller that is waiting for the write.
+	changed chan struct{}
 }
 
 // isInLease reports whether a later process would find the operation.
 func (e *entry) isInLease() bool { return e.stored.operation != "" }
 
-// Store records operations. Its methods may be called concurrently, for different claims.
+// Store records CreateVolume operations in Leases, so that a later process can finish them. An
+// operation consists of all calls for one claim, until its PersistentVolume exists. The methods may
+// be called concurrently for different claims.
 type Store struct{ *store }
 
 // store has the fields of a Store, which must remain a comparable type.
 type store struct {
-	cfg         *Config
+	cfg *Config
+	// unprotected counts the operations that went ahead without a record.
 	unprotected *prometheus.CounterVec
-	background  workqueue.TypedInterface[*slot] // slots with a due request that nobody waits for
-	ready       chan struct{}
-	markReady   func()
-	answered    chan struct{} // wakes Flush
-	stopped     chan struct{} // closed when Run ends
+	// background queues the slots with a due request that nobody is waiting for.
+	background workqueue.TypedInterface[*slot]
+	ready      chan struct{}
+	markReady  func()
+	// answered wakes Flush after each response.
+	answered chan struct{}
+	// stopped is closed when Run ends.
+	stopped chan struct{}
 
 	mu        sync.Mutex
 	entries   map[types.UID]*entry
 	slots     slots
 	discovery discovery
-	// creates and writes are apart because a quota refuses new Leases while the existing ones can be used.
-	creates, writes outage
-	failureLogged   bool
-	pace            pace
-	lastTurn        time.Time // of the latest renewal that takeTurn has planned
-	// released is set by Release. stopping is set once free Leases are of no more use.
-	released, stopping bool
-	// quotaExceededAt and deleteFailedAt decide when free Leases are deleted.
-	quotaExceededAt, deleteFailedAt time.Time
-	// awaited has the claims and volume names for which VolumeEnded returned false.
-	awaited map[types.UID]map[string]*awaited
+	// creates tracks failures to create Leases, and writes tracks failed requests for existing
+	// Leases. They are separate because a quota rejects new Leases while the existing ones can
+	// still be used.
+	creates outage
+	writes  outage
+	// failureLogged reports whether the log currently says that operations can't be recorded.
+	failureLogged bool
+	pace          pace
+	// lastTurn is the time of the latest renewal that takeTurn has planned.
+	lastTurn time.Time
+	// released reports whether Release has been called.
+	released bool
+	// stopping reports that the process is shutting down and has no more use for free Leases.
+	stopping bool
+	// quotaExceededAt is when a quota last rejected a request. Free Leases are then deleted early.
+	quotaExceededAt time.Time
+	// deleteFailedAt is when the deletion of a free Lease last failed, which postpones the others.
+	deleteFailedAt time.Time
+	// waitingDeletions holds the claims and volume names for which VolumeEnded returned false.
+	waitingDeletions map[types.UID]map[string]*waitingDeletion
 	// send sends a request in a new goroutine. It is nil unless Run is running.
-	send  func(request)
-	calls []func() // of the listener, to be made when mu is unlocked
+	send func(request)
+	// callbacks run when mu is unlocked. Most of them call the listener.
+	callbacks []func()
 }
 
 // New returns a Store. It sends no requests before Run.
@@ -183,48 +216,54 @@ func New(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	ready := make(chan struct{})
 	return &Store{&store{
-		cfg:         &cfg,
-		unprotected: newUnprotected(),
-		background:  workqueue.NewTyped[*slot](),
-		ready:       ready,
-		markReady:   sync.OnceFunc(func() { close(ready) }),
-		answered:    make(chan struct{}, 1),
-		stopped:     make(chan struct{}),
-		entries:     map[types.UID]*entry{},
-		slots:       slots{},
-		pace:        pace{always: cfg.SharesElectionPriority},
-		discovery:   discovery{saved: map[string]time.Time{}, asked: make(chan struct{}, 1)},
-		awaited:     map[types.UID]map[string]*awaited{},
+		cfg:              &cfg,
+		unprotected:      newUnprotected(),
+		background:       workqueue.NewTyped[*slot](),
+		ready:            ready,
+		markReady:        sync.OnceFunc(func() { close(ready) }),
+		answered:         make(chan struct{}, 1),
+		stopped:          make(chan struct{}),
+		entries:          map[types.UID]*entry{},
+		slots:            slots{},
+		pace:             pace{alwaysLimited: cfg.SharesElectionPriority},
+		discovery:        discovery{saved: map[string]time.Time{}, asked: make(chan struct{}, 1)},
+		waitingDeletions: map[types.UID]map[string]*waitingDeletion{},
 	}}, nil
 }
 
-// Record writes a new operation to a Lease, before its first call. It returns when the Lease is written or when waiting
-// for that is given up; Waiting means that ctx has ended. If another process has a record for the claim, Record adopts
-// that one and returns Recovered. delayed is called with the errors that prolong the wait.
+// Record writes a new operation to a Lease, before its first CreateVolume call. It returns when the
+// Lease is written, or when it gives up waiting. The state Waiting means that ctx has ended. If
+// another process has a record for the claim, Record adopts that record and returns Recovered.
+// delayed is called with each error that prolongs the wait.
 func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) Status {
 	e, _ := s.put(op, true)
 	return s.await(ctx, e, true, delayed)
 }
 
-// Rewrite is Record before each further call, also of a recovered operation. It writes nothing if the Lease has this
-// operation already, but may read the Lease as Confirm does.
+// Rewrite is like Record, but is called before each further call, including those of a recovered
+// operation. It writes nothing if the Lease already has this operation, but it may read the Lease
+// as Confirm does.
 func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 	e, _ := s.put(op, false)
 	return s.await(ctx, e, false, func(error) {})
 }
 
-// put sets the operation of a claim. The first request of an operation replaces no other.
+// put sets the operation of a claim. If first is set, op is a new operation, and doesn't replace
+// one that the claim already has.
 func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
 	op.Driver = s.cfg.Driver
 	op.Node = s.cfg.Node
 	encoded, err := s.lastEncoding(op.Claim.UID).update(op)
+
 	s.mu.Lock()
 	defer s.unlock()
 	if e := s.entries[op.Claim.UID]; e != nil && first {
 		return e, false
 	}
+
 	e = s.entryOf(&op)
 	if e.tooLarge = err; err == nil {
 		e.encoded = encoded
@@ -233,7 +272,7 @@ func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
 	return e, first
 }
 
-// entryOf returns the entry for the operation, and adds it if necessary. mu is held.
+// entryOf returns the entry for the operation, and adds it if necessary. The caller must hold mu.
 func (s *Store) entryOf(op *Operation) *entry {
 	e := s.entries[op.Claim.UID]
 	if e == nil {
@@ -244,6 +283,7 @@ func (s *Store) entryOf(op *Operation) *entry {
 	return e
 }
 
+// await calls advance until the operation no longer has to wait, or until ctx ends.
 func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(error)) Status {
 	for start := time.Now(); ; {
 		result, deadline := s.advance(e, first, start)
@@ -262,14 +302,17 @@ func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(er
 	}
 }
 
-// advance starts the write of the operation and returns its status. A wait that began at start ends at the deadline.
+// advance starts to write the operation, and returns its status. If the state is Waiting, it also
+// returns the deadline for a wait that began at start.
 //
-// A call goes ahead without its record at the deadline, and at once after a refusal or while records are late. That risks
-// a leak if the process dies during the call, but waiting would stop all provisioning for as long as Leases fail. It
-// never goes ahead for an operation that is known to be lost or forgotten.
+// A CreateVolume call goes ahead without its record at the deadline, and immediately after a
+// refusal or while writes are known to be too slow. That risks a leak if the process dies during
+// the call, but waiting would stop all provisioning for as long as Leases fail. A call never goes
+// ahead for an operation that is known to be lost or forgotten.
 func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadline time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
+
 	now := time.Now()
 	if s.entries[e.claim] != e {
 		return Status{State: Lost}, now
@@ -286,6 +329,7 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 		return s.proceed(e, nil), now
 	}
 
+	// If RBAC has been denying access to Leases, check whether it still does.
 	deadline = s.discovery.askAgain(now)
 	if now.Before(deadline) {
 		return Status{State: Waiting}, deadline
@@ -299,9 +343,10 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 		s.pace.missed(now)
 		s.wakeCalls()
 	}
+
 	deadline = obstacle.deadline(start, now, recordWait)
 	if e.slot != nil && now.Before(deadline) {
-		s.hurry(e.slot) // a late record still protects a long call
+		s.hurry(e.slot) // Even a late record protects a long call.
 	}
 	if !now.Before(deadline) || s.pace.isLate(now) {
 		return s.proceed(e, cmp.Or(obstacle.cause(now), errNoAnswer)), now
@@ -309,29 +354,34 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
 }
 
-// assignSlot gives the operation a slot if it can. It returns the state of the requests that its record depends on now,
-// or errLimit if all Leases are in use. mu is held.
+// assignSlot gives the operation a slot if it can. It returns the outage state of the requests that
+// the record now depends on, or errLimit if all Leases are in use. The caller must hold mu.
 //
-// No slot is given before the first search has succeeded. An earlier process may have left a record of the claim, which
-// must be adopted: a new operation beside it could ask for another volume. Nor is one given while updates fail open,
-// because its record could be neither renewed nor cleared, and a later process would replay it.
+// No slot is assigned before the first search for existing Leases has succeeded. An earlier process
+// may have left a record of the claim, which must be adopted, because a second operation could
+// request another volume. Nor is a slot assigned during an outage of updates, because its record
+// could be neither renewed nor cleared, and a later process would replay it.
 //
-// An existing Lease goes before a new one, since it also works under a quota. That overwrites nothing of value: choose
-// offers only Leases whose operation has ended and holds back no deletion. If another process has taken the Lease or its
-// number meanwhile, the write conflicts, handleRead detaches the slot, and the operation gets another one.
+// An existing Lease is preferred to a new one, because it works even if a quota is exhausted. That
+// overwrites nothing of value, since choose offers only Leases whose operations have ended and
+// delay no deletion. If another process has taken the Lease or its number in the meantime, the
+// write conflicts, handleRead detaches the slot, and the operation gets another one.
 //
-// While creates fail open no slot is added, so that requests don't grow with the claims. One slot keeps trying, and its
-// success ends the outage (giveUpCreating).
+// No slot is added during an outage of creates, so that the number of requests doesn't grow with
+// the number of claims. One slot keeps trying, and its success ends the outage (see
+// giveUpCreating).
 func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	switch {
-	case !s.discovery.done: // the claim may have a record
+	case !s.discovery.done:
 		return &s.discovery.failure, nil
 	case s.writes.failsOpen(now):
 		return &s.writes, nil
 	}
+
 	if e.slot == nil {
 		switch e.slot = s.slots.choose(e.claim, now); {
 		case e.slot != nil:
+			// An existing Lease is reused.
 		case s.creates.failsOpen(now):
 			return &s.creates, nil
 		case len(s.slots) >= maxLeases:
@@ -344,10 +394,11 @@ func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	return s.obstacleOf(e.slot), nil
 }
 
-// obstacleOf returns the state of the requests that the slot depends on. mu is held.
+// obstacleOf returns the outage state of the requests that the slot depends on. The caller must
+// hold mu.
 func (s *Store) obstacleOf(slot *slot) *outage {
 	switch {
-	case apierr.Refused(slot.failure.err): // admission may refuse single Leases
+	case apierr.Refused(slot.failure.err): // Admission may refuse individual Leases.
 		return &slot.failure
 	case slot.lease == nil:
 		return &s.creates
@@ -355,7 +406,8 @@ func (s *Store) obstacleOf(slot *slot) *outage {
 	return &s.writes
 }
 
-// proceed allows a call. cause is why the latest content is not written, if that is so. mu is held.
+// proceed returns the status with which the driver may be called. If the latest content isn't in
+// the Lease, cause says why. The caller must hold mu.
 func (s *Store) proceed(e *entry, cause error) Status {
 	result := Status{State: Unprotected, Err: cause}
 	if e.isInLease() {
@@ -380,13 +432,15 @@ func (s *Store) SetProgress(claim types.UID, progress provisioning.Progress) {
 	}
 }
 
-// Stopped returns ErrForgotten or ErrLost if this process must not continue the operation of the claim, else nil. It
-// sends no request: the renewal of the Lease notices both, and Listener.Changed is called then.
+// Stopped returns ErrForgotten or ErrLost if this process must not continue the claim's operation,
+// and nil otherwise. It sends no request. The renewal of the Lease detects both cases, and
+// Listener.Changed is called then.
 func (s *Store) Stopped(claim types.UID) error {
 	s.mu.Lock()
 	defer s.unlock()
 	switch e := s.entries[claim]; {
 	case e == nil:
+		// The claim has no operation to stop.
 	case e.state == Lost:
 		return ErrLost
 	case e.state == Forgotten:
@@ -395,7 +449,8 @@ func (s *Store) Stopped(claim types.UID) error {
 	return nil
 }
 
-// LeaseOf returns the Lease with the operation of the claim, nil if there is none. It is read-only.
+// LeaseOf returns the Lease of the claim's operation, or nil if there is none. The caller must not
+// modify it.
 func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
 	s.mu.Lock()
 	defer s.unlock()
@@ -405,28 +460,29 @@ func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
 	return nil
 }
 
-// wakeCalls lets all that wait for a record look again. mu is held.
+// wakeCalls makes all callers that are waiting for a record check again. The caller must hold mu.
 func (s *Store) wakeCalls() {
 	for _, e := range s.entries {
 		signal(e.changed)
 	}
 }
 
-// notify calls Listener.Changed when mu is unlocked.
+// notify arranges for Listener.Changed to be called when mu is unlocked.
 func (s *Store) notify(claim types.UID) {
-	s.calls = append(s.calls, func() { s.cfg.Listener.Changed(claim) })
+	s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Changed(claim) })
 }
 
-// unlock unlocks mu and calls the listener, which may call the Store.
+// unlock unlocks mu and then runs the callbacks, because the listener may call the Store.
 func (s *Store) unlock() {
-	calls := s.calls
-	s.calls = nil
+	callbacks := s.callbacks
+	s.callbacks = nil
 	s.mu.Unlock()
-	for _, call := range calls {
+	for _, call := range callbacks {
 		call()
 	}
 }
 
+// signal wakes the receiver of a buffered channel without blocking.
 func signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -434,12 +490,13 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-// End ends the operation of the claim. The next operation replaces it in its Lease; after a second without one the Lease
-// is cleared. It does nothing if the claim has no operation.
+// End ends the claim's operation, if it has one. The next operation replaces the record in its
+// Lease. If none begins within a second, the Lease is cleared.
 func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
 
-// EndAt is End, but the record stays until that time, and Ended is false so long. The record gets the time as
-// Progress.EndsAt, and is renewed, so that an administrator can end it earlier.
+// EndAt is like End, but keeps the record until holdUntil, and Ended returns false until then. The
+// record stores that time as Progress.EndsAt. It is still renewed, so that an administrator can end
+// it earlier.
 func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -448,8 +505,8 @@ func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	}
 }
 
-// Withdraw ends the operation of a claim for which the driver was not called. It does not end an operation that an
-// earlier process began, because that process may have called the driver.
+// Withdraw ends an operation for which the driver wasn't called. It doesn't end an operation that
+// an earlier process began, because that process may have called the driver.
 func (s *Store) Withdraw(claim types.UID) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -468,11 +525,12 @@ func (s *Store) end(e *entry, holdUntil time.Time) {
 		detach(slot)
 		s.schedule(slot)
 	}
+
 	s.wakeDeletion(e.claim)
-	s.adoptFor(e.claim, leaseAbandoned) // concurrent processes may have left a record each
+	s.adoptFor(e.claim, leaseAbandoned) // Concurrent processes may each have left a record.
 }
 
-// detach takes the operation, if any, from the slot. mu is held.
+// detach removes the operation, if any, from the slot. The caller must hold mu.
 func detach(slot *slot) {
 	if e := slot.entry; e != nil {
 		e.slot = nil
@@ -483,11 +541,13 @@ func detach(slot *slot) {
 	}
 }
 
-// VolumeSaved ends the records that other processes have of the volume with that name, because it has a
-// PersistentVolume. This includes those that the next search finds, when the PersistentVolume may be gone.
+// VolumeSaved ends the records that other processes have of the named volume, because its
+// PersistentVolume exists. That includes the records that the next search finds, by which time the
+// PersistentVolume may be gone.
 func (s *Store) VolumeSaved(name string) {
 	s.mu.Lock()
 	defer s.unlock()
+
 	if !s.cfg.Exclusive && s.needsSearch() && !apierr.Refused(s.discovery.failure.err) {
 		s.discovery.saved[name] = time.Now()
 	}

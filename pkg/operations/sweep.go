@@ -30,9 +30,9 @@ type SweeperConfig struct {
 	Driver string
 }
 
-// Sweeper deletes the Leases of nodes that no longer exist, five to ten minutes after the node was deleted. A volume
-// that an operation in them may have created was lost with its node. In node deployment one process runs a Sweeper for
-// all nodes.
+// Sweeper deletes the operation Leases of nodes that no longer exist, five to ten minutes after a
+// node was deleted. Any volume that those operations created was lost with the node. With
+// --node-deployment, one process runs a Sweeper for all nodes.
 type Sweeper struct {
 	cfg  SweeperConfig
 	gone nodesweep.Sweeper
@@ -52,19 +52,22 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	}}, nil
 }
 
-// Run sweeps until stop ends. Deletions use the context work. Run may be called again after it has returned.
+// Run sweeps periodically until stop ends. Deletions use the context work, so that they can finish
+// during a shutdown. Run may be called again after it has returned.
 func (s *Sweeper) Run(stop, work context.Context) error {
 	s.gone.Run(stop, work, s.sweep)
 	return nil
 }
 
-// sweep does one sweep. It deletes nothing if Leases or nodes cannot be listed.
+// sweep checks the driver's Leases on all nodes once. It deletes nothing if Leases or nodes can't
+// be listed.
 func (s *Sweeper) sweep(stop, work context.Context) error {
 	leases, err := listLeases(stop, s.cfg.Leases, names{driver: s.cfg.Driver}.selector()+","+wellknown.LabelOperationsNode)
 	if err != nil || len(leases) == 0 {
 		s.gone.Reset()
 		return err
 	}
+
 	objects := make([]nodesweep.Object, len(leases))
 	for i := range leases {
 		lease := &leases[i]
@@ -77,6 +80,7 @@ func (s *Sweeper) sweep(stop, work context.Context) error {
 	return s.gone.Sweep(stop, work, objects)
 }
 
+// remove deletes the Lease, unless it has changed since it was listed.
 func (s *Sweeper) remove(ctx context.Context, lease *coordinationv1.Lease) error {
 	unchanged := &metav1.Preconditions{UID: &lease.UID, ResourceVersion: &lease.ResourceVersion}
 	err := s.cfg.Leases.Delete(ctx, lease.Name, metav1.DeleteOptions{Preconditions: unchanged})
