@@ -1,12 +1,17 @@
-// Package election elects one leader among the processes of a driver, and tells it how long it may act.
+// Package election elects one leader among the processes of a driver, and tells the leader how long
+// it may act.
 //
-// It uses the Lease in the same way as the package leaderelection of client-go, so that the two exclude each other.
-// That package cannot keep these promises:
+// It uses the Lease in the same way as client-go's leaderelection package, so the two exclude each
+// other. That package can't provide the following guarantees:
 //
-//   - Calls in flight end before another process can lead. client-go may report the loss only after the expiry.
-//   - A deleted Lease counts as held until it expires. client-go creates a new one while the holder still works.
-//   - A standby leads as soon as the Lease is released or expires, and sends no requests before. client-go polls.
-//   - A restarted container takes over from its dead predecessor at once. client-go waits for the expiry.
+//   - Calls in flight end before another process can lead. client-go may report the loss of the
+//     Lease only after it has expired.
+//   - A deleted Lease counts as held until it expires. client-go creates a new one while the holder
+//     is still working.
+//   - A standby leads as soon as the Lease is released or expires, and only watches it until then.
+//     client-go polls.
+//   - A restarted container takes over from its dead predecessor immediately. client-go waits for
+//     the Lease to expire.
 //
 // "Leader election" in docs/design/operations.md says what happens after each kind of failure.
 //
@@ -23,8 +28,8 @@
 // # Taking over
 //
 //   - readahead.go reads the Lease early, so that the first attempt only has to write it.
-//   - processlock_linux.go has the lock which proves that an earlier process in the pod is dead.
+//   - processlock_linux.go has the lock that proves that an earlier process in the pod is dead.
 //     processlock_other.go stands in for it on other systems.
-//   - predecessor.go tells whether another program, such as external-provisioner, may have been the
-//     leader. identity.go recognizes the identities of this program.
+//   - predecessor.go determines whether another program, such as external-provisioner, may have
+//     been the leader. identity.go recognizes the identities of this program.
 package election

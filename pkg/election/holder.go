@@ -10,23 +10,25 @@ import (
 	"strings"
 )
 
-// Holder identifies a process in leases. The zero value means no process.
+// Holder identifies a process as the holder of Leases. The zero value identifies no process.
 //
-// The identity is "<pod>_<random>", as in most controllers. Names of pods have no "_". The random part differs between
-// processes, so that no two have the same identity.
+// The identity has the form "<pod>_<random>", as in most controllers. A pod's name can't contain
+// "_". The random part keeps any two processes from having the same identity.
 type Holder struct {
 	pod string
-	// lock identifies the process lock that this process holds, empty if none. It is the first half of the random part.
+	// lock identifies the process lock (see NewHolder), or is empty if this process doesn't hold
+	// it. In the identity, it comes before the random digits.
 	lock   string
 	random string
 }
 
-// NewHolder returns the Holder of this process, and tries to acquire the process lock of the driver in the pod. Call it
-// once per driver. pod is the result of PodName; podUID may be empty.
+// NewHolder returns the Holder of this process, and tries to acquire the pod's process lock for the
+// driver. Call it once per driver. pod is the result of PodName, and podUID may be empty.
 //
-// At most one process of the pod holds the process lock, and the kernel releases it when that process ends. So all
-// earlier holders of the lock are dead; see Replaces. If the lock cannot be acquired, NewHolder returns an error and a
-// valid Holder, which replaces no other.
+// At most one process in the pod holds the process lock, and the kernel releases the lock when that
+// process ends. All earlier holders of the lock are therefore dead, which Replaces relies on. If
+// the lock can't be acquired, NewHolder returns an error together with a valid Holder that replaces
+// no other.
 func NewHolder(driver, pod, podUID string) (Holder, error) {
 	h := Holder{pod: pod, random: randomHex()}
 	lock, err := acquireProcessLock("csi-provisioner-" + digest(driver, cmp.Or(podUID, pod)))
@@ -37,7 +39,7 @@ func NewHolder(driver, pod, podUID string) (Holder, error) {
 	return h, nil
 }
 
-// Identity returns the holderIdentity for leases.
+// Identity returns the holderIdentity that this process writes into Leases.
 func (h Holder) Identity() string {
 	if h.lock == "" {
 		return h.pod + "_" + h.random
@@ -45,18 +47,18 @@ func (h Holder) Identity() string {
 	return h.pod + "_" + h.lock + "-" + h.random
 }
 
-// ourIdentity matches the results of Identity. external-provisioner uses the hostname, and most other controllers add
-// "_" and a UUID to it.
+// ourIdentity matches the results of Identity. external-provisioner uses the hostname instead, and
+// most other controllers append "_" and a UUID to the hostname.
 var ourIdentity = regexp.MustCompile(`^[^_]*_([0-9a-f]{16}-)?[0-9a-f]{16}$`)
 
-// isOurIdentity reports whether a holderIdentity is that of a process of this program, in any release.
+// isOurIdentity reports whether a holderIdentity belongs to any release of this program.
 func isOurIdentity(identity string) bool { return ourIdentity.MatchString(identity) }
 
 // Pod returns the part of the identity before "_".
 func (h Holder) Pod() string { return h.pod }
 
-// Replaces reports whether identity is that of an earlier process that held the process lock of this one. That process
-// is dead, so its leases can be taken over before they expire.
+// Replaces reports whether identity belongs to an earlier process that held the same process lock.
+// That process is dead, so its Leases can be taken over before they expire.
 func (h Holder) Replaces(identity string) bool {
 	return h.lock != "" && strings.HasPrefix(identity, h.pod+"_"+h.lock+"-") && identity != h.Identity()
 }
@@ -70,13 +72,13 @@ func digest(words ...string) string {
 // randomHex returns 16 random hexadecimal digits.
 func randomHex() string {
 	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
+	_, _ = rand.Read(b[:]) // Read never returns an error.
 	return hex.EncodeToString(b[:])
 }
 
-// LeaseName returns the name of the lease for a lock: every character outside [a-zA-Z0-9-] becomes "-", and a name that
-// ends with "-" gets an "X". Other versions of external-provisioner use the same name, which a rolling upgrade depends
-// on.
+// LeaseName returns the name of the Lease for Config.Lock. Every character outside [a-zA-Z0-9-]
+// becomes "-", and "X" is appended to a name that ends with "-". external-provisioner uses the same
+// name, which a rolling upgrade depends on.
 func LeaseName(lock string) string {
 	name := strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
@@ -93,9 +95,10 @@ func LeaseName(lock string) string {
 // EventComponent returns the source component of leader election events. pod is Holder.Pod.
 func EventComponent(lock, pod string) string { return lock + "/" + pod }
 
-// PodName returns the name of the pod for NewHolder: the first argument that is not empty, sanitized like a lease name.
-// podName is from the environment, tokenPod from the bound service account token. The hostname comes last, because
-// replicas with host networking or a fixed hostname may share it.
+// PodName returns the pod's name for NewHolder. That is the first argument that isn't empty,
+// sanitized like the name of a Lease. podName comes from the environment, and tokenPod from the
+// bound service account token. The hostname is the last resort, because replicas with host
+// networking or a fixed hostname may share it.
 func PodName(podName, tokenPod, hostname string) string {
 	return LeaseName(cmp.Or(podName, tokenPod, hostname))
 }

@@ -1,4 +1,5 @@
 package election
 
-// IsOwnProgram reports whether the holderIdentity of a lease is that of a process of this program, in any release.
+// IsOwnProgram reports whether the holderIdentity of a Lease belongs to any release of this
+// program, as opposed to another program such as external-provisioner.
 func IsOwnProgram(identity string) bool { return isOurIdentity(identity) }

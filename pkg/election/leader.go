@@ -15,44 +15,54 @@ import (
 )
 
 const (
-	// reportInterval is the shortest time between equal log lines.
-	reportInterval = 30 * time.Second
-	// component is the label of leader election in the panic metric.
+	// logInterval is the shortest time between two log messages about the same kind of failure.
+	logInterval = 30 * time.Second
+	// component is the label for leader election in the metric of recovered panics.
 	component = "leader election"
 )
 
 // Config configures a Leader. All fields are required unless they say otherwise.
 type Config struct {
-	// Leases should be a client without rate limit and without other users, so that nothing delays a renewal. It must have
-	// no timeout, which would end the watch; Leader sets one for each request.
+	// Leases should be a dedicated client without a rate limit, so that nothing delays a renewal.
+	// It must have no timeout, which would end the watch. The Leader sets a timeout for each
+	// request.
 	Leases coordinationv1client.LeasesGetter
-	// Lock is the name of the driver. The name of the lease is LeaseName(Lock).
+	// Lock is the name of the driver. The Lease is named LeaseName(Lock).
 	Lock string
-	// Namespace of the lease.
+	// Namespace is the namespace of the Lease.
 	Namespace string
-	// Identity is the unique identity of this process; see Holder.
+	// Identity is the unique identity of this process, as returned by Holder.Identity.
 	Identity string
-	// Replaces reports whether the process with that identity is dead, so that this one may acquire its lease before it
-	// expires; see Holder. Nil means never.
+	// Replaces reports whether the process with the given identity is dead, so that its Lease may
+	// be acquired before it expires. It is optional. See Holder.Replaces.
 	Replaces func(identity string) bool
-	// LeaseDuration, RenewDeadline and RetryPeriod are as in client-go: LeaseDuration > RenewDeadline > RetryPeriod > 0.
-	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
-	// DrainTimeout is how long calls in flight may continue after the context of Run has ended. 0 means not at all.
+	// LeaseDuration is how long the Lease lasts after a renewal. It must exceed RenewDeadline.
+	LeaseDuration time.Duration
+	// RenewDeadline is how long after its last renewal the leader may still start new work. It must
+	// exceed RetryPeriod.
+	RenewDeadline time.Duration
+	// RetryPeriod is the time between two renewals, and the basis for the pause after a failed attempt
+	// to acquire the Lease. It must be positive.
+	RetryPeriod time.Duration
+	// DrainTimeout is how long calls in flight may continue after the context of Run has ended. If
+	// it is zero, they are canceled immediately.
 	DrainTimeout time.Duration
-	// Labels and Annotations are added to the lease with each write. Optional.
-	Labels, Annotations map[string]string
-	// Gate is called before each attempt to acquire the lease. It blocks while this process must not become the leader,
-	// and returns an error only after its context has ended. Optional.
+	// Labels and Annotations are optional, and are added to the Lease with each write.
+	Labels      map[string]string
+	Annotations map[string]string
+	// Gate is optional, and is called before each attempt to acquire the Lease. It blocks while
+	// this process must not become the leader, and returns an error only after its context has
+	// ended.
 	Gate func(context.Context) error
-	// Spread is for a lease with hundreds of contenders. Each waits for a random time up to Spread before it tries to
-	// acquire a free lease, and does not try if another one has acquired it meanwhile. 0 means no wait, for the fastest
-	// failover.
+	// Spread is for a Lease with hundreds of contenders. Each waits for a random time of up to
+	// Spread before it tries to acquire a free Lease, and doesn't try if another was faster. Zero
+	// disables the wait, which gives the fastest failover.
 	Spread time.Duration
-	// Events records when this process becomes the leader and when it stops leading. Optional.
+	// Events is optional, and records when this process starts and stops leading.
 	Events resourcelock.EventRecorder
 }
 
-// ErrLeaseLost means that the lease could not be renewed, or that another process has acquired it.
+// ErrLeaseLost means that the Lease couldn't be renewed, or that another process has acquired it.
 var ErrLeaseLost = errors.New("the leader lease is lost")
 
 // healthMargin is how long after the expiry of its lease a leader still reports being healthy.
@@ -65,24 +75,32 @@ const healthMargin = 20 * time.Second
 //	   ▼                                     ▼
 //	  nil, lease unchanged                  draining, at most until the lease expires ─▶ ErrLeaseLost
 type Leader struct {
-	cfg     *Config
-	name    string // of the lease
+	cfg *Config
+	// name is the name of the Lease.
+	name    string
 	client  *leaseClient
 	standby *standby
-	// ahead has the result of ReadAhead. It is nil without one, and once the first attempt has taken it.
+	// ahead delivers the result of ReadAhead. It is nil if ReadAhead wasn't called, or once the
+	// first attempt has used the result.
 	ahead chan earlyRead
-	// answered is set once an attempt has acquired the lease, or has found that another process was first.
+	// answered is set once an attempt has acquired the Lease, or has found that another process was
+	// first.
 	answered atomic.Bool
 
+	// mu guards the following fields.
 	mu      sync.Mutex
-	leading bool          // guarded by mu
-	lost    bool          // guarded by mu: see ErrLeaseLost
-	renewed time.Time     // guarded by mu: when the last successful renewal was sent
-	signal  chan struct{} // guarded by mu: closed by the next renewal, and by the loss of the lease
-	before  predecessors  // guarded by mu: set by each attempt to acquire the lease
+	leading bool
+	// lost reports that the Lease has expired, or that another process has acquired it.
+	lost bool
+	// renewed is when the last successful renewal was sent.
+	renewed time.Time
+	// changed is closed and replaced at each renewal, and when the Lease is lost.
+	changed chan struct{}
+	// before describes the earlier holders of the Lease. Each attempt to acquire it sets this.
+	before predecessors
 }
 
-// NewLeader returns an error if cfg is invalid. It sends no request.
+// NewLeader returns a Leader, or an error if cfg is invalid. It sends no requests.
 func NewLeader(cfg Config) (*Leader, error) {
 	var errs []error
 	if cfg.Leases == nil {
@@ -100,22 +118,24 @@ func NewLeader(cfg Config) (*Leader, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("leader election: %w", err)
 	}
+
 	name := LeaseName(cfg.Lock)
-	l := &Leader{cfg: &cfg, name: name, standby: newStandby(&cfg, name), signal: make(chan struct{})}
+	l := &Leader{cfg: &cfg, name: name, standby: newStandby(&cfg, name), changed: make(chan struct{})}
 	l.client = newLeaseClient(&cfg, name, l.Leading)
 	registerMetrics()
 	l.setLeading(false)
 	return l, nil
 }
 
-// Leading reports whether this process is the leader. Use Holds before an operation that only the leader may start.
+// Leading reports whether this process is the leader. Before an operation that only the leader may
+// start, use Holds instead.
 func (l *Leader) Leading() bool {
 	leading, _ := l.state()
 	return leading
 }
 
-// Healthy returns an error if this process is still leading 20 s after its lease has expired, which means that it
-// hangs. A standby is always healthy.
+// Healthy returns an error if this process is still leading 20 seconds after its Lease has expired,
+// which means that it hangs. A standby is always healthy.
 func (l *Leader) Healthy() error {
 	leading, renewed := l.state()
 	if age := time.Since(renewed); leading && age > l.cfg.LeaseDuration+healthMargin {
@@ -124,12 +144,14 @@ func (l *Leader) Healthy() error {
 	return nil
 }
 
-// Ready returns an error until the API server has answered an attempt to acquire the lease. It also does if this
-// process cannot lead because the API server refuses it: all requests for the lease so far, or the last write while no
-// other process holds the lease. After the first answer, an unavailable API server changes nothing.
+// Ready returns an error until the API server has answered an attempt to acquire the Lease. It also
+// returns an error if this process can't lead, because the API server has refused all its requests
+// for the Lease so far, or has refused its last write while no other process holds the Lease. After
+// the first answer, an outage of the API server doesn't affect readiness.
 func (l *Leader) Ready() error {
 	seen := l.standby.observer.get()
 	err := l.client.refusal(!seen.taken())
+
 	// With Spread, a process that sees a holder makes no attempt, so the watch is its only answer.
 	onlyWatches := l.cfg.Spread > 0 && seen.lastHeld != nil
 	if err == nil && !l.answered.Load() && !onlyWatches {
@@ -141,8 +163,9 @@ func (l *Leader) Ready() error {
 	return nil
 }
 
-// Holds returns nil if this process may start an operation as the leader, also while it drains: it has sent the last
-// successful renewal within the renew deadline, and has not lost the lease. It does not block.
+// Holds returns nil if this process may start an operation as the leader, even while it drains.
+// That requires that it sent its last successful renewal within the renew deadline, and hasn't lost
+// the Lease. Holds doesn't block.
 func (l *Leader) Holds() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,7 +175,7 @@ func (l *Leader) Holds() error {
 // holds is Holds for callers that hold mu.
 func (l *Leader) holds() error {
 	switch age := time.Since(l.renewed); {
-	case l.lost: // first: a waiter may look only after Run has returned
+	case l.lost: // This comes first, because a waiter may check only after Run has returned.
 		return ErrLeaseLost
 	case !l.leading:
 		return errors.New("this process does not hold the leader lease")
@@ -162,29 +185,30 @@ func (l *Leader) holds() error {
 	return nil
 }
 
-// Gate blocks until Holds returns nil. It returns an error only if ctx ends first. Call it before new work.
+// Gate blocks until Holds returns nil. It returns an error only if ctx ends first. Call it before
+// starting new work.
 func (l *Leader) Gate(ctx context.Context) error {
 	return l.await(ctx, func(error) bool { return false })
 }
 
-// AwaitRenewal is Holds for work that has begun: if the lease is too old, it waits until that is renewed or lost, or
-// until ctx ends. Call it while leading.
+// AwaitRenewal is like Holds, but is for work that has already begun. If the last renewal is too
+// old, it waits until the Lease is renewed or lost, or until ctx ends. Call it while leading.
 func (l *Leader) AwaitRenewal(ctx context.Context) error {
 	return l.await(ctx, func(err error) bool { return errors.Is(err, ErrLeaseLost) })
 }
 
-// await returns the first result of Holds that is nil or final.
+// await waits until Holds returns nil or an error that final accepts, and returns that result.
 func (l *Leader) await(ctx context.Context, final func(error) bool) error {
 	for {
 		l.mu.Lock()
 		err := l.holds()
-		signal := l.signal
+		changed := l.changed
 		l.mu.Unlock()
 		if err == nil || final(err) {
 			return err
 		}
 		select {
-		case <-signal:
+		case <-changed:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -214,8 +238,8 @@ func (l *Leader) heldUntil() time.Time {
 	return renewed.Add(l.cfg.LeaseDuration)
 }
 
-// lose marks the lease as lost, and returns how long calls in flight may continue: never beyond heldUntil, from when
-// another process may lead and make calls of its own.
+// lose marks the Lease as lost, and returns how long calls in flight may continue. That never
+// extends beyond heldUntil, when another process may start to lead and make its own calls.
 func (l *Leader) lose() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -224,39 +248,42 @@ func (l *Leader) lose() time.Duration {
 	return max(0, min(time.Until(l.renewed.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
 }
 
-// noteRenewal stores the time at which a successful renewal was sent. For other processes the lease lasts longer,
-// because they count from the time at which they see the renewal.
+// noteRenewal stores the time at which a successful renewal was sent. Other processes consider the
+// Lease valid for longer, because they count from when they see the renewal.
 func (l *Leader) noteRenewal(sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if sent.After(l.renewed) { // the answers to two requests may overtake each other
+	if sent.After(l.renewed) { // Responses may arrive out of order.
 		l.renewed = sent
 	}
 	l.wake()
 }
 
-// wake makes await look again. The caller holds mu.
+// wake makes the callers of await check again. The caller must hold mu.
 func (l *Leader) wake() {
-	close(l.signal)
-	l.signal = make(chan struct{})
+	close(l.changed)
+	l.changed = make(chan struct{})
 }
 
-// The metrics have the names and the meaning of those of client-go.
+// These metrics have the same names and meanings as client-go's.
 var (
 	masterStatus = metrics.NewGaugeVec(&metrics.GaugeOpts{
-		Name: "leader_election_master_status", StabilityLevel: metrics.ALPHA,
-		Help: "1 if this process holds the Lease with that name, 0 if it is on standby.",
+		Name:           "leader_election_master_status",
+		StabilityLevel: metrics.ALPHA,
+		Help:           "1 if this process holds the Lease with that name, 0 if it is on standby.",
 	}, []string{"name"})
 	slowRenewals = metrics.NewCounterVec(&metrics.CounterOpts{
-		Name: "leader_election_slowpath_total", StabilityLevel: metrics.ALPHA,
-		Help: "Renewals of the lease with that name that needed more than one request.",
+		Name:           "leader_election_slowpath_total",
+		StabilityLevel: metrics.ALPHA,
+		Help:           "Renewals of the lease with that name that needed more than one request.",
 	}, []string{"name"})
 )
 
 var registerMetrics = sync.OnceFunc(func() { legacyregistry.MustRegister(masterStatus, slowRenewals) })
 
-// ExpectElection serves leader_election_master_status as 0 before there is a Leader, so that a process that never gets
-// as far shows that it does not lead. The name of the lease is empty until setLock is called with Config.Lock.
+// ExpectElection exports leader_election_master_status as 0 before there is a Leader, so that a
+// process that never gets that far still shows that it isn't leading. The metric's label for the
+// name of the Lease is empty until setLock is called with Config.Lock.
 func ExpectElection() (setLock func(string)) {
 	registerMetrics()
 	masterStatus.WithLabelValues("").Set(0)

@@ -20,33 +20,45 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// leaseRule is the rule that leader election needs, as in a Role.
+// leaseRule is the RBAC rule that leader election needs, as it is written in a Role.
 const leaseRule = `apiGroups: ["coordination.k8s.io"], resources: ["leases"], verbs: ["get", "watch", "create", "update"]`
 
 type leaseAPI = coordinationv1client.LeaseInterface
 
-// leaseClient reads and writes the lease, and logs requests that fail. Its methods may be called concurrently.
+// leaseClient reads and writes the leader election Lease, and logs requests that fail. Its methods
+// may be called concurrently.
 type leaseClient struct {
-	cfg     *Config
-	name    string      // of the lease
-	leading func() bool // for log lines
+	cfg *Config
+	// name is the name of the Lease.
+	name string
+	// leading reports whether this process is the leader, which decides how a failure is logged.
+	leading func() bool
 	// logForbidden and logFailed limit the rate of log lines.
-	logForbidden, logFailed rate.Sometimes
+	logForbidden rate.Sometimes
+	logFailed    rate.Sometimes
 
-	mu         sync.Mutex
-	allowed    bool  // guarded by mu: a request has succeeded
-	refused    error // guarded by mu: the last refusal if no request has succeeded
-	unwritable error // guarded by mu: the last refusal of a write if none has succeeded since
+	// mu guards the following fields.
+	mu sync.Mutex
+	// allowed reports whether any request has succeeded.
+	allowed bool
+	// refused is the latest refusal, for as long as no request has succeeded.
+	refused error
+	// unwritable is the latest refusal of a write, unless a write has succeeded since.
+	unwritable error
 }
 
 func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient {
 	return &leaseClient{
-		cfg: cfg, name: name, leading: leading,
-		logForbidden: rate.Sometimes{Interval: reportInterval}, logFailed: rate.Sometimes{Interval: reportInterval},
+		cfg:          cfg,
+		name:         name,
+		leading:      leading,
+		logForbidden: rate.Sometimes{Interval: logInterval},
+		logFailed:    rate.Sometimes{Interval: logInterval},
 	}
 }
 
-// request sends one request for the lease, with a timeout. A panic of the client is an error.
+// request sends one request for the Lease, with a timeout. It turns a panic of the client into an
+// error.
 func (c *leaseClient) request(ctx context.Context, verb string,
 	send func(context.Context, leaseAPI) (*coordinationv1.Lease, error),
 ) (lease *coordinationv1.Lease, err error) {
@@ -59,8 +71,10 @@ func (c *leaseClient) request(ctx context.Context, verb string,
 	if err != nil {
 		lease = nil
 	}
+
 	if apierrors.IsNotFound(err) && verb != "create" {
-		return nil, err // the lease is created next, which may still be refused
+		// This doesn't count as an answer, because creating the Lease may still be refused.
+		return nil, err
 	}
 	err = c.withRemedy(err)
 	c.noteAnswer(verb, err)
@@ -68,7 +82,7 @@ func (c *leaseClient) request(ctx context.Context, verb string,
 	return lease, err
 }
 
-// withRemedy adds the way out to the errors whose text does not suggest one.
+// withRemedy adds advice to errors whose text doesn't say how to fix them.
 func (c *leaseClient) withRemedy(err error) error {
 	switch {
 	case apierrors.IsNotFound(err):
@@ -103,12 +117,14 @@ func (c *leaseClient) write(ctx context.Context, lease *coordinationv1.Lease) (*
 	})
 }
 
-// noteAnswer stores the result of a request for Ready. Bad credentials count, too: nothing is given up for them, and a
-// process that never had good ones must not look ready.
+// noteAnswer stores a success or a refusal for Leader.Ready. Bad credentials count as a refusal
+// here, although they may be temporary. The requests are retried anyway, and a process that never
+// had valid credentials must not look ready.
 func (c *leaseClient) noteAnswer(verb string, err error) {
 	if err != nil && !apierr.Refused(err) && !apierr.Denied(err) {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.allowed {
@@ -120,7 +136,8 @@ func (c *leaseClient) noteAnswer(verb string, err error) {
 	}
 }
 
-// refusal returns why the lease cannot be used, nil if it can.
+// refusal returns why the Lease can't be used, or nil if it can. A refused write counts only if
+// needsWrite is set.
 func (c *leaseClient) refusal(needsWrite bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,11 +147,13 @@ func (c *leaseClient) refusal(needsWrite bool) error {
 	return c.refused
 }
 
-// reportFailure logs a failed request, at most every 30 s. err may be nil.
+// reportFailure logs a failed request. Errors of the same kind are logged at most every 30 seconds.
+// err may be nil.
 func (c *leaseClient) reportFailure(logger klog.Logger, verb string, err error) {
 	lease := klog.KRef(c.cfg.Namespace, c.name)
 	switch {
 	case err == nil, errors.Is(err, context.Canceled):
+		// The request succeeded, or this process canceled it.
 	case apierrors.IsConflict(err), apierrors.IsAlreadyExists(err):
 		logger.V(2).Info("Another process wrote the leader lease first", "lease", lease)
 	case apierrors.IsForbidden(err):
@@ -149,7 +168,7 @@ func (c *leaseClient) reportFailure(logger klog.Logger, verb string, err error) 
 	}
 }
 
-// holderOf returns the holder of a lease, "" if it has none or is nil.
+// holderOf returns the holder of the Lease, or "" if the Lease is nil or has no holder.
 func holderOf(lease *coordinationv1.Lease) string {
 	if lease == nil {
 		return ""

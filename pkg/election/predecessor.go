@@ -10,8 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ForeignHolderSince reports whether another program, such as external-provisioner after a rollback, may have held the
-// lease between t and the term of this process. Call it while leading.
+// ForeignHolderSince reports whether another program, such as external-provisioner after a
+// rollback, may have held the leader Lease between t and the time when this process acquired it.
+// Call it while leading.
 func (l *Leader) ForeignHolderSince(t time.Time) bool {
 	before := l.predecessors()
 	return before.foreign || t.Before(before.foreignUntil)
@@ -25,15 +26,17 @@ func (l *Leader) predecessors() predecessors {
 
 // predecessors is what a leader knows about earlier holders of its lease.
 type predecessors struct {
-	// foreign is set if the last holder may have been another program. This depends on no clock.
+	// foreign reports whether the last holder may have been another program. It doesn't depend on
+	// any clock.
 	foreign bool
-	// foreignUntil is the last takeover from another program, zero for none. It is kept in the lease, because the leader
-	// that took over may end before it has acted on it.
+	// foreignUntil is when this program last took over from another program, or zero if no such
+	// takeover is known. It is stored in the Lease, because the leader that took over may exit
+	// before it has acted on this information.
 	foreignUntil time.Time
 }
 
-// predecessorsOf examines a lease that is about to be acquired. lastHeld is its last version that this process has seen
-// with a holder. Either may be nil.
+// predecessorsOf examines a Lease that is about to be acquired. lastHeld is the last version of the
+// Lease in which this process saw a holder. Either may be nil.
 func predecessorsOf(lease, lastHeld *coordinationv1.Lease, now time.Time) predecessors {
 	if lastHolderIsForeign(lease, lastHeld) {
 		return predecessors{foreign: true, foreignUntil: now}
@@ -41,6 +44,8 @@ func predecessorsOf(lease, lastHeld *coordinationv1.Lease, now time.Time) predec
 	return predecessors{foreignUntil: annotatedTime(lease, wellknown.AnnForeignUntil)}
 }
 
+// lastHolderIsForeign reports whether the current or most recent holder of the Lease may have been
+// another program.
 func lastHolderIsForeign(lease, lastHeld *coordinationv1.Lease) bool {
 	switch {
 	case lease == nil:
@@ -52,12 +57,14 @@ func lastHolderIsForeign(lease, lastHeld *coordinationv1.Lease) bool {
 	case lastHeld != nil && sameTerm(lease, lastHeld):
 		return !isOurIdentity(holderOf(lastHeld))
 	default:
-		// Releases of ours without AnnReleasedAt leave the same lease as client-go. The doubt goes in favor of the data.
+		// Versions of this program that don't set AnnReleasedAt release the Lease just as client-go
+		// does. When in doubt, assume another program, which is the safe choice for the data.
 		return true
 	}
 }
 
-// releasedByUs compares times, because other programs keep the annotation of an earlier release.
+// releasedByUs reports whether this program was the last to release the Lease. It compares
+// AnnReleasedAt with renewTime, because other programs leave an old annotation in place.
 func releasedByUs(lease *coordinationv1.Lease) bool {
 	renewed := lease.Spec.RenewTime
 	return renewed != nil && renewed.Truncate(time.Microsecond).Equal(annotatedTime(lease, wellknown.AnnReleasedAt))
@@ -72,7 +79,8 @@ func annotateTime(lease *coordinationv1.Lease, key string, t time.Time) {
 	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, key, t.UTC().Format(metav1.RFC3339Micro))
 }
 
-// annotatedTime returns the zero time if there is no lease, or no time in the annotation.
+// annotatedTime returns the time in the annotation, or zero if the Lease is nil or has no valid
+// time there.
 func annotatedTime(lease *coordinationv1.Lease, key string) time.Time {
 	if lease == nil {
 		return time.Time{}

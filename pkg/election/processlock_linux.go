@@ -7,11 +7,14 @@ import (
 	"syscall"
 )
 
-// acquireProcessLock binds an abstract unix socket with that name until the process ends. In a network namespace only one
-// socket can have the name. The kernel closes the socket when the process ends for any reason, but not when it is suspended.
+// acquireProcessLock takes a lock that lets a restarted container prove that its predecessor is
+// dead. It binds an abstract Unix socket with the given name until the process ends. Only one
+// socket in a network namespace can have that name. The kernel closes the socket when the process
+// ends for any reason, but not when the process is suspended.
 //
-// The result has the name, the network namespace and the boot ID. Processes with equal results have held the same lock, one
-// after the other. The containers of a pod share a network namespace, also after they are restarted.
+// The result consists of the name, the network namespace and the boot ID, so processes with equal
+// results have held the same lock, one after the other. The containers of a pod share a network
+// namespace, even after they are restarted.
 func acquireProcessLock(name string) (lock string, err error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
@@ -21,7 +24,8 @@ func acquireProcessLock(name string) (lock string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("read the network namespace: %w", err)
 	}
-	// Package net would close the socket when it is garbage-collected.
+
+	// A socket from package net would be closed when it is garbage-collected.
 	socket, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return "", fmt.Errorf("create a unix socket: %w", err)

@@ -7,15 +7,16 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 )
 
-// earlyRead is the result of ReadAhead. Without an error, a nil lease means that there is none.
+// earlyRead is the result of ReadAhead. If both lease and err are nil, the Lease doesn't exist.
 type earlyRead struct {
 	lease *coordinationv1.Lease
 	err   error
 	at    time.Time
 }
 
-// ReadAhead begins to read the lease, so that the first attempt of Run need only write it. It does not block and
-// acquires nothing. It is optional, and may be called once before Run.
+// ReadAhead starts to read the leader Lease, so that Run's first attempt to acquire it only has to
+// write it. It doesn't block, and acquires nothing. It is optional, and may be called once before
+// Run.
 func (l *Leader) ReadAhead(ctx context.Context) {
 	ahead := make(chan earlyRead, 1)
 	l.ahead = ahead
@@ -25,13 +26,16 @@ func (l *Leader) ReadAhead(ctx context.Context) {
 	}()
 }
 
-// readToAcquire returns the lease for an attempt to acquire it, nil if there is none. The result of ReadAhead may be out
-// of date. That is as safe as after any read: the write has its resource version, and fails if it has changed.
+// readToAcquire returns the Lease for an attempt to acquire it, or nil if it doesn't exist. The
+// result of ReadAhead may be out of date, but that is as safe as any other read. The write carries
+// the resource version, and fails if the Lease has changed.
 func (l *Leader) readToAcquire(ctx context.Context) (*coordinationv1.Lease, error) {
 	if ahead := l.ahead; ahead != nil {
 		l.ahead = nil
 		read := <-ahead
-		// An old result would most likely cost a conflict, and so a retry period. It must not replace what the watch has seen.
+
+		// An old result would probably cause a conflict, which costs a retry period. Nor may the
+		// result replace a version that the watch has seen.
 		recent := time.Since(read.at) < l.cfg.RetryPeriod
 		if read.err == nil && recent && !l.standby.observer.get().contradicts(read.lease) {
 			return read.lease, nil
@@ -40,7 +44,8 @@ func (l *Leader) readToAcquire(ctx context.Context) (*coordinationv1.Lease, erro
 	return l.client.get(ctx)
 }
 
-// contradicts reports whether another version of the lease, which may be nil, has been observed.
+// contradicts reports whether the observed version differs from lease, which is nil if the Lease
+// didn't exist.
 func (o observation) contradicts(lease *coordinationv1.Lease) bool {
 	if lease == nil {
 		return o.seen && o.version != ""

@@ -10,7 +10,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 )
 
-// renew renews the lease until ctx ends. It returns an error if another process holds the lease, or if it has expired.
+// renew keeps renewing the leader Lease until ctx ends. It returns an error if another process
+// holds the Lease, or if the Lease has expired.
 func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) (err error) {
 	for {
 		lease, err = l.renewOnce(ctx, lease)
@@ -25,19 +26,23 @@ func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) (err er
 	}
 }
 
-// renewOnce renews the lease one retry period after the last renewal was sent, and tries until the lease expires.
+// renewOnce renews the Lease one retry period after the last renewal was sent, and retries until
+// the Lease expires.
 //
-// A request may take the whole renew deadline. One that is never answered would then cost the lease, so a second series
-// of attempts begins after half that time. The resource version lets only one of two such requests succeed.
+// A request may take the whole renew deadline, so a single request that is never answered could
+// cost the Lease. A second series of attempts therefore begins after half that time. Because of the
+// resource version, only one of two concurrent requests can succeed.
 func (l *Leader) renewOnce(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	type result struct {
 		lease *coordinationv1.Lease
 		err   error
 	}
+
 	var trying sync.WaitGroup
 	defer trying.Wait()
 	ctx, cancel := context.WithDeadline(ctx, l.heldUntil())
 	defer cancel()
+
 	_, renewed := l.state()
 	due := max(0, l.cfg.RetryPeriod-time.Since(renewed))
 	results := make(chan result, 2)
@@ -51,7 +56,8 @@ func (l *Leader) renewOnce(ctx context.Context, lease *coordinationv1.Lease) (*c
 	return first.lease, first.err
 }
 
-// renewAfter renews the lease after a pause. It tries again until ctx ends or another process holds the lease.
+// renewAfter renews the Lease after a pause. It retries until ctx ends or another process holds the
+// Lease.
 func (l *Leader) renewAfter(
 	ctx context.Context, pause time.Duration, lease *coordinationv1.Lease,
 ) (*coordinationv1.Lease, error) {
@@ -61,15 +67,20 @@ func (l *Leader) renewAfter(
 			return nil, ctx.Err()
 		case <-time.After(pause):
 		}
+
 		renewed, err := l.hold(ctx, lease)
 		if err == nil {
 			return renewed, nil
 		}
-		// A short pause keeps the lease even if the API server becomes available only shortly before it expires.
+
+		// Retrying quickly saves the Lease even if the API server comes back only shortly before it
+		// expires.
 		pause = min(time.Second, l.cfg.RetryPeriod/5)
 		if !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) && !apierrors.IsNotFound(err) {
 			continue
 		}
+
+		// The Lease was changed or deleted, so find out who holds it now.
 		slowRenewals.WithLabelValues(l.name).Inc()
 		if live, err := l.client.get(ctx); err == nil {
 			if holder := holderOf(live); holder != "" && holder != l.cfg.Identity {

@@ -20,21 +20,27 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// observation is the lease as last read or reported by the watch.
+// observation is the state of the leader Lease, as it was last read or reported by the watch.
 type observation struct {
-	seen    bool   // false before the first observation
-	version string // resource version; "" if there was no lease
+	// seen is false until the first observation.
+	seen bool
+	// version is the resource version, or empty if the Lease didn't exist.
+	version string
 	holder  string
-	other   bool          // the holder is another process, which may be alive
-	expires time.Time     // by the local clock: the time of the observation plus the duration of the lease
-	watched bool          // a watch is established
-	changed chan struct{} // closed by the next change
-	// lastHeld is the last version of the lease that had a holder, nil for none.
+	// heldByOther reports whether the holder is another process that may be alive.
+	heldByOther bool
+	// expires is the local time of the observation plus the duration of the Lease.
+	expires time.Time
+	// watched reports whether a watch is established.
+	watched bool
+	// changed is closed and replaced when the observation changes.
+	changed chan struct{}
+	// lastHeld is the last version of the Lease that had a holder, if any.
 	lastHeld *coordinationv1.Lease
 }
 
 // taken reports whether another process holds the lease, and it has not expired.
-func (o observation) taken() bool { return o.other && time.Now().Before(o.expires) }
+func (o observation) taken() bool { return o.heldByOther && time.Now().Before(o.expires) }
 
 // leaseObserver stores the last observation. Its methods may be called concurrently.
 type leaseObserver struct {
@@ -48,7 +54,8 @@ func (o *leaseObserver) get() observation {
 	return o.observation
 }
 
-// change calls f, which may change the observation. If f returns true, the channel changed is closed.
+// change lets f modify the observation, and returns the result. If f returns true, change wakes the
+// goroutines that are waiting for a change.
 func (o *leaseObserver) change(f func(*observation) bool) observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -59,29 +66,35 @@ func (o *leaseObserver) change(f func(*observation) bool) observation {
 	return o.observation
 }
 
-// standby watches the lease, and waits until this process may try to acquire it. One goroutine may wait while another
-// watches.
+// standby watches the Lease, and waits until this process may try to acquire it. One goroutine may
+// wait while another watches.
 type standby struct {
-	cfg          *Config
-	name         string // of the lease
-	observer     leaseObserver
-	loggedHolder string         // the last holder that was logged; used by the waiting goroutine only
-	logWatch     rate.Sometimes // limits the rate of log lines about a forbidden watch
+	cfg *Config
+	// name is the name of the Lease.
+	name     string
+	observer leaseObserver
+	// loggedHolder is the last holder that was logged. Only the waiting goroutine uses it.
+	loggedHolder string
+	// logWatch limits the rate of log messages about a forbidden watch.
+	logWatch rate.Sometimes
 }
 
 func newStandby(cfg *Config, name string) *standby {
 	return &standby{
-		cfg: cfg, name: name,
+		cfg:      cfg,
+		name:     name,
 		observer: leaseObserver{observation: observation{changed: make(chan struct{})}},
-		logWatch: rate.Sometimes{Interval: reportInterval},
+		logWatch: rate.Sometimes{Interval: logInterval},
 	}
 }
 
-// observe stores the lease, nil if there is none, and returns the new observation. The deletion of a lease that another
-// process holds is ignored until the lease expires, because its holder continues to work until it notices the deletion.
+// observe stores the Lease, which is nil if it doesn't exist, and returns the new observation. If a
+// Lease that another process holds is deleted, that is ignored until the Lease expires, because its
+// holder keeps working until it notices the deletion.
 //
-// The expiry counts from when this process first sees a version, and ignores the times in it. The holder counts from
-// when it sent that version, which is earlier, so it has given up before anybody takes over, whatever the clocks show.
+// The expiry counts from when this process first sees a version, and ignores the times in the
+// Lease. The holder counts from when it sent that version, which is earlier. So it gives up before
+// anybody takes over, even if their clocks disagree.
 func (s *standby) observe(lease *coordinationv1.Lease) observation {
 	return s.observer.change(func(o *observation) bool {
 		var version string
@@ -93,6 +106,7 @@ func (s *standby) observe(lease *coordinationv1.Lease) observation {
 		if lease == nil && o.taken() || o.seen && o.version == version {
 			return false
 		}
+
 		if duration <= 0 {
 			duration = s.cfg.LeaseDuration
 		}
@@ -104,12 +118,12 @@ func (s *standby) observe(lease *coordinationv1.Lease) observation {
 		if holder != "" {
 			o.lastHeld = lease
 		}
-		o.other = holder != "" && holder != s.cfg.Identity && (s.cfg.Replaces == nil || !s.cfg.Replaces(holder))
+		o.heldByOther = holder != "" && holder != s.cfg.Identity && (s.cfg.Replaces == nil || !s.cfg.Replaces(holder))
 		return true
 	})
 }
 
-// mayTry waits until this process may try to acquire the lease. It returns false if ctx ends first.
+// mayTry waits until this process may try to acquire the Lease. It returns false if ctx ends first.
 func (s *standby) mayTry(ctx context.Context) bool {
 	for ctx.Err() == nil && !s.spread(ctx) {
 		s.wait(ctx, s.observer.get().version, false)
@@ -117,11 +131,13 @@ func (s *standby) mayTry(ctx context.Context) bool {
 	return ctx.Err() == nil && (s.cfg.Gate == nil || s.cfg.Gate(ctx) == nil)
 }
 
-// spread waits for a random time up to Spread. It returns false if the watch reports another holder, or if ctx ends.
+// spread waits for a random time of up to Config.Spread. It returns false if the watch reports
+// another holder, or if ctx ends.
 func (s *standby) spread(ctx context.Context) bool {
 	if s.cfg.Spread <= 0 {
 		return true
 	}
+
 	waited := time.After(rand.N(s.cfg.Spread)) //nolint:gosec // not for security
 	for {
 		o := s.observer.get()
@@ -140,38 +156,42 @@ func (s *standby) spread(ctx context.Context) bool {
 
 // logHolder logs each new holder once.
 func (s *standby) logHolder(ctx context.Context, o observation) {
-	if o.other && s.loggedHolder != o.holder {
+	if o.heldByOther && s.loggedHolder != o.holder {
 		s.loggedHolder = o.holder
 		klog.FromContext(ctx).Info("Standing by", "lease", klog.KRef(s.cfg.Namespace, s.name), "holder", o.holder)
 	}
 }
 
-// wait returns when the lease is free or expired, when it must be read again, or when ctx ends. before is the version
-// of the lease before the last attempt, failed whether that ended with an error.
+// wait returns when the Lease is free or expired, when it must be read again, or when ctx ends.
+// versionBefore is the version of the Lease before the last attempt to acquire it, and failed
+// reports whether that attempt ended with an error.
 //
-// Returning too early is safe: tryAcquire reads the lease again and writes with its resource version, so of all who try,
-// one wins. What wait must avoid is to sleep for ever, and to spin:
+// Returning too early is safe. tryAcquire reads the Lease again and writes it with its resource
+// version, so only one contender wins. But wait must neither sleep forever nor spin:
 //
-//   - While another process holds the lease, each renewal closes changed and moves the expiry. If they stop, the expiry
-//     ends the wait, also when the watch has died unnoticed.
-//   - Without a watch nothing reports a release, so the lease is read once per retry period.
-//   - After a failed attempt, a lease that was free or expired is still so, and would end the wait at once. So only the
-//     retry period ends it, or a new version without another holder.
-func (s *standby) wait(ctx context.Context, before string, failed bool) {
+//   - While another process holds the Lease, each renewal counts as a change and extends the
+//     expiry. If the renewals stop, the expiry ends the wait, even if the watch has died unnoticed.
+//   - Without a watch, nothing reports a release, so the Lease is read once per retry period.
+//   - After a failed attempt, a Lease that was free or expired still is, which would end the wait
+//     immediately. So only the retry period ends it then, or a new version without another holder.
+func (s *standby) wait(ctx context.Context, versionBefore string, failed bool) {
 	retry := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
 	for {
 		o := s.observer.get()
-		if !o.other && (o.version != before || o.seen && !failed) {
-			return // the lease is free or deleted, or its holder is this process or one that it replaces
+		if !o.heldByOther && (o.version != versionBefore || o.seen && !failed) {
+			// The Lease is free or deleted, or its holder is this process or a dead predecessor.
+			return
 		}
 		s.logHolder(ctx, o)
+
 		var retryDue, expired <-chan time.Time
 		if failed || !o.watched {
 			retryDue = retry
 		}
-		if o.other && !failed {
+		if o.heldByOther && !failed {
 			expired = time.After(time.Until(o.expires))
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -185,34 +205,37 @@ func (s *standby) wait(ctx context.Context, before string, failed bool) {
 }
 
 const (
-	// watchRetry and watchDenied are the average pauses after a watch has ended and after it was denied.
-	watchRetry  = time.Second
-	watchDenied = time.Minute
-	// watchSeconds is the shortest timeout of a watch; the longest is twice that.
+	// pauseAfterWatch is the average pause after a watch has ended.
+	pauseAfterWatch = time.Second
+	// pauseAfterDenial is the average pause after a watch was denied.
+	pauseAfterDenial = time.Minute
+	// watchSeconds is the shortest timeout of a watch. The longest is twice as long.
 	watchSeconds = 300
 )
 
-// watch updates the observation until ctx ends. If the watch is forbidden, only the attempts to acquire the lease
-// update it, once per retry period.
+// watch keeps the observation up to date until ctx ends. If watching is forbidden, only the
+// attempts to acquire the Lease update the observation, once per retry period.
 func (s *standby) watch(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	for ctx.Err() == nil {
 		err := s.watchOnce(ctx)
 		s.setWatched(false)
-		pause := watchRetry
+
+		pause := pauseAfterWatch
 		if err != nil && ctx.Err() == nil {
 			if apierr.Denied(err) {
-				pause = watchDenied
+				pause = pauseAfterDenial
 			}
 			if apierrors.IsForbidden(err) {
 				s.logWatch.Do(func() {
-					logger.Info("Watching the leader Lease is forbidden, so it is polled instead; add this RBAC rule", "reason", err.Error(),
-						"namespace", s.cfg.Namespace, "rule", leaseRule)
+					logger.Info("Watching the leader Lease is forbidden, so it is polled instead; add this RBAC rule",
+						"reason", err.Error(), "namespace", s.cfg.Namespace, "rule", leaseRule)
 				})
 			} else {
 				logger.V(2).Info("Cannot watch the leader lease, polling it", "reason", err.Error())
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause/2 + rand.N(pause)): //nolint:gosec // not for security
@@ -231,6 +254,7 @@ func (s *standby) watchOnce(ctx context.Context) error {
 		return fmt.Errorf("watch the lease: %w", err)
 	}
 	defer w.Stop()
+
 	s.setWatched(true)
 	for {
 		select {

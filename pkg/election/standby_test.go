@@ -283,11 +283,11 @@ func TestWatchesAreSpread(t *testing.T) {
 		disturb  func(s *leaseServer)
 		from, to time.Duration
 	}{
-		"they break": {(*leaseServer).breakWatches, watchRetry / 2, watchRetry * 3 / 2},
+		"they break": {(*leaseServer).breakWatches, pauseAfterWatch / 2, pauseAfterWatch * 3 / 2},
 		"they are denied": {func(s *leaseServer) {
 			s.deny(apierrors.NewForbidden(leaseResource, "", nil), "watch")
 			s.breakWatches()
-		}, watchDenied / 2, watchDenied * 3 / 2},
+		}, pauseAfterDenial / 2, pauseAfterDenial * 3 / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -20,36 +20,43 @@ import (
 )
 
 const (
-	// abandonAfter is how long work may take to return after its contexts have ended.
+	// abandonAfter is how long the leader's work may take to return after its contexts have ended.
 	abandonAfter = 5 * time.Second
-	// acquireGrace is how long a stopping standby waits for a running request, which may acquire the lease.
+	// acquireGrace is how long a standby that is shutting down waits for a request in flight, which
+	// may acquire the Lease.
 	acquireGrace = time.Second
 )
 
-// Run waits until it acquires the lease, calls work once, and returns after work has returned. The two contexts of work
-// are:
+// Run waits until it acquires the leader Lease, calls the function work once, and returns after
+// that function has returned. The function gets two contexts:
 //
-//   - stop ends when ctx ends or the lease is lost (cause ErrLeaseLost). After that, no new work may start.
-//   - work is for calls in flight. It ends DrainTimeout after ctx, or LeaseDuration − RenewDeadline after the lease is lost,
-//     and never later than LeaseDuration after the last successful renewal was sent, when another process may lead.
+//   - stop ends when ctx ends, or with the cause ErrLeaseLost when the Lease is lost. No new work
+//     may start after that.
+//   - work is for calls in flight. It ends DrainTimeout after ctx, or LeaseDuration − RenewDeadline
+//     after the Lease is lost. It never ends later than LeaseDuration after the last successful
+//     renewal was sent, because another process may lead from then on.
 //
-// Run renews the lease until work has returned, and then releases it. It returns the error of work, joined with
-// ErrLeaseLost if the lease was lost; a panic of work is an error. If ctx ends before Run has acquired the lease, it
-// returns nil.
+// Run renews the Lease until the function has returned, and then releases it. It returns the
+// function's error, joined with ErrLeaseLost if the Lease was lost. A panic of the function is
+// returned as an error. If ctx ends before Run has acquired the Lease, Run returns nil.
 func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) error) error {
 	// This message and the one for success are client-go's, because runbooks search for them.
 	klog.FromContext(ctx).Info("Attempting to acquire leader lease",
 		"lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
+
 	watchCtx, endWatch := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() { loop.Restart(watchCtx, component, l.standby.watch) })
 	stopWatch := func() { endWatch(); watching.Wait() }
 	defer stopWatch()
-	// A running request may acquire the lease. It may finish after ctx has ended, so that the lease can be released.
+
+	// A request in flight may acquire the Lease. Let it finish even after ctx has ended, so that
+	// the Lease can be released.
 	trying, cancel := loop.Drain(ctx, acquireGrace)
 	defer cancel()
+
 	for l.standby.mayTry(ctx) {
-		before := l.standby.observer.get().version
+		versionBefore := l.standby.observer.get().version
 		lease, err := l.tryAcquire(trying)
 		if err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 			l.answered.Store(true)
@@ -58,7 +65,7 @@ func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) 
 			stopWatch()
 			return l.lead(ctx, lease, work)
 		}
-		l.standby.wait(ctx, before, err != nil)
+		l.standby.wait(ctx, versionBefore, err != nil)
 	}
 	return nil
 }
@@ -69,14 +76,18 @@ func (l *Leader) lead(
 ) error {
 	logger := klog.FromContext(ctx)
 	if ctx.Err() != nil {
+		// The shutdown began while the Lease was being acquired.
 		l.release(ctx)
 		return nil
 	}
+
 	logger.Info("Successfully acquired lease", "lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
 	l.setLeading(true)
 	defer l.setLeading(false)
 	l.recordEvent(lease, "became leader")
 	defer l.recordEvent(lease, "stopped leading")
+
+	// stop and calls are the two contexts that Run describes.
 	stop, cancelStop := context.WithCancelCause(ctx)
 	defer cancelStop(context.Canceled)
 	draining, endDrain := loop.Drain(ctx, l.cfg.DrainTimeout)
@@ -84,6 +95,7 @@ func (l *Leader) lead(
 	calls, cancelCalls := context.WithCancelCause(draining)
 	defer cancelCalls(context.Canceled)
 
+	// The renewals continue during a shutdown, until work has returned.
 	renewing, endRenewing := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRenewing()
 	loss := make(chan error, 1)
@@ -97,9 +109,11 @@ func (l *Leader) lead(
 		}
 		loss <- err
 	}()
+
 	result := make(chan error, 1)
 	go func() { result <- loop.Guard(calls, component, func() error { return work(stop, calls) }) }()
 	err, returned := waitFor(ctx, calls, result)
+
 	endRenewing()
 	lost := <-loss
 	if lost == nil && returned {
@@ -108,8 +122,8 @@ func (l *Leader) lead(
 	return errors.Join(lost, err)
 }
 
-// waitFor returns the result of work. If work has not returned abandonAfter after the end of calls, returned is false.
-// Then the lease must not be released, because work still runs.
+// waitFor returns the result of the leader's work. If the work is still running abandonAfter after
+// calls has ended, returned is false, and the Lease must not be released.
 func waitFor(stop, calls context.Context, result <-chan error) (err error, returned bool) { //nolint:revive // see above
 	select {
 	case err := <-result:
@@ -118,11 +132,13 @@ func waitFor(stop, calls context.Context, result <-chan error) (err error, retur
 		klog.FromContext(stop).Info("Draining")
 	case <-calls.Done():
 	}
+
 	select {
 	case err := <-result:
 		return err, true
 	case <-calls.Done():
 	}
+
 	select {
 	case err := <-result:
 		return err, true
@@ -131,12 +147,13 @@ func waitFor(stop, calls context.Context, result <-chan error) (err error, retur
 	}
 }
 
-// tryAcquire acquires the lease and returns it, nil if another process holds it.
+// tryAcquire acquires the Lease and returns it. It returns nil if another process holds the Lease.
 func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) {
 	lease, err := l.readToAcquire(ctx)
 	if err != nil || l.standby.observe(lease).taken() {
 		return nil, err
 	}
+
 	before := predecessorsOf(lease, l.standby.observer.get().lastHeld, time.Now())
 	l.mu.Lock()
 	l.before = before
@@ -144,13 +161,15 @@ func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) 
 	return l.hold(ctx, lease)
 }
 
-// hold writes the lease with this process as its holder, and returns it. lease is the existing one, nil for none.
+// hold writes the Lease with this process as its holder, and returns the result. lease is the
+// existing Lease, or nil if it has to be created.
 func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	now := time.Now()
 	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: l.cfg.Namespace, Name: l.name}}
 	if lease != nil {
 		next = lease.DeepCopy()
 	}
+
 	spec := &next.Spec
 	if ptr.Deref(spec.HolderIdentity, "") != l.cfg.Identity {
 		transitions := ptr.Deref(spec.LeaseTransitions, 0)
@@ -163,6 +182,7 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 	spec.HolderIdentity = &l.cfg.Identity
 	spec.RenewTime = &metav1.MicroTime{Time: now}
 	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // some seconds
+
 	if next.Labels == nil {
 		next.Labels = map[string]string{}
 	}
@@ -174,6 +194,7 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 	if until := l.predecessors().foreignUntil; !until.IsZero() {
 		annotateTime(next, wellknown.AnnForeignUntil, until)
 	}
+
 	written, err := l.client.write(ctx, next)
 	if err == nil {
 		l.noteRenewal(now)
@@ -181,12 +202,13 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 	return written, err
 }
 
-// release clears the holder of the lease if it is this process. It retries after a conflict, which a renewal that was
-// in flight can cause.
+// release clears the holder of the Lease if that is this process. It retries after a conflict,
+// which a renewal that was still in flight can cause.
 func (l *Leader) release(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.cfg.RenewDeadline/2)
 	defer cancel()
+
 	for {
 		lease, err := l.client.get(ctx)
 		if err == nil && holderOf(lease) == l.cfg.Identity {
@@ -199,6 +221,7 @@ func (l *Leader) release(ctx context.Context) {
 			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnLastHolder, l.cfg.Identity)
 			_, err = l.client.write(ctx, lease)
 		}
+
 		switch {
 		case err == nil:
 			logger.Info("Released the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name))

@@ -17,7 +17,7 @@ type LeaderConfig election.Config
 // Deprecated: Use [election.Leader].
 type Leader struct{ *election.Leader }
 
-// NewLeader returns an error if cfg is invalid.
+// NewLeader returns a Leader, or an error if cfg is invalid.
 //
 // Deprecated: Use [election.NewLeader].
 func NewLeader(cfg LeaderConfig) (*Leader, error) {
@@ -33,7 +33,7 @@ func NewLeader(cfg LeaderConfig) (*Leader, error) {
 // Deprecated: Use [election.Holder].
 type Holder struct{ election.Holder }
 
-// NewHolder returns the Holder of this process, which is valid also after an error.
+// NewHolder returns the Holder of this process, which is valid even if there is an error.
 //
 // Deprecated: Use [election.NewHolder].
 func NewHolder(driver, pod, podUID string) (Holder, error) {

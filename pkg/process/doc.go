@@ -1,4 +1,4 @@
-// Package process runs the components of a process: it starts and stops them in order, serves metrics and health
-// checks, handles signals and writes the termination message. It takes functions and returns the error that ended the
-// process. It never calls os.Exit.
+// Package process runs the components of a process. It starts and stops them in order, serves
+// metrics and health checks, handles signals, and writes the termination message. It never calls
+// os.Exit, but returns the error that ended the process.
 package process

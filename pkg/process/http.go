@@ -24,50 +24,64 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// The pages of the server besides the metrics; profiles only with HTTPConfig.Pprof.
+// These are the paths of the health and readiness checks.
 const (
 	healthPath   = "/healthz"
 	electionPath = "/healthz/leader-election"
 	readyPath    = "/readyz"
 )
 
+// profiles holds the endpoints that are served if HTTPConfig.Pprof is set.
 var profiles = map[string]http.HandlerFunc{
-	"/debug/pprof/": pprof.Index, "/debug/pprof/cmdline": pprof.Cmdline, "/debug/pprof/profile": pprof.Profile,
-	"/debug/pprof/symbol": pprof.Symbol, "/debug/pprof/trace": pprof.Trace,
+	"/debug/pprof/":        pprof.Index,
+	"/debug/pprof/cmdline": pprof.Cmdline,
+	"/debug/pprof/profile": pprof.Profile,
+	"/debug/pprof/symbol":  pprof.Symbol,
+	"/debug/pprof/trace":   pprof.Trace,
 }
 
 // HTTPConfig configures the diagnostics server.
 type HTTPConfig struct {
-	// Address is host:port or :port. Required.
+	// Address is required, and has the form host:port or :port.
 	Address string
-	// MetricsPath is the path of the metrics; see CheckMetricsPath. If it ends with "/", all paths below it serve them too.
-	// Required.
+	// MetricsPath is required, and must pass CheckMetricsPath. If it ends with "/", all paths below
+	// it serve the metrics too.
 	MetricsPath string
-	// Pprof serves /debug/pprof/.
+	// Pprof enables the profiles under /debug/pprof/.
 	Pprof bool
 }
 
-// HTTP is the diagnostics server. Checks and metrics may be added at any time, also concurrently, since the server starts
-// before the components that have them.
+// HTTP is the diagnostics server, which serves metrics, health checks and profiles. Checks and
+// metrics may be added at any time, even concurrently, because the server starts before the
+// components that provide them.
 type HTTP struct {
 	cfg      HTTPConfig
 	listener net.Listener
-	own      *prometheus.Registry // metrics of the metrics handler itself
+	// handlerMetrics holds the metrics about the metrics handler itself.
+	handlerMetrics *prometheus.Registry
 
-	mu       sync.Mutex
-	sources  prometheus.Gatherers    // guarded by mu
-	election func() error            // guarded by mu; nil without leader election
-	ready    map[string]func() error // guarded by mu; by name
+	// mu guards the following fields.
+	mu      sync.Mutex
+	sources prometheus.Gatherers
+	// election is the health check of leader election, or nil if there is none.
+	election func() error
+	// ready holds the readiness checks by name.
+	ready map[string]func() error
 }
 
-// Listen binds the address. Run serves requests.
+// Listen binds the address and returns the server. Call Run to serve requests.
 func Listen(ctx context.Context, cfg HTTPConfig) (*HTTP, error) {
 	var listen net.ListenConfig
 	listener, err := listen.Listen(ctx, "tcp", cfg.Address)
 	if err != nil {
 		return nil, fmt.Errorf("serve HTTP on %s: %w", cfg.Address, err)
 	}
-	return &HTTP{cfg: cfg, listener: listener, own: prometheus.NewRegistry(), ready: map[string]func() error{}}, nil
+	return &HTTP{
+		cfg:            cfg,
+		listener:       listener,
+		handlerMetrics: prometheus.NewRegistry(),
+		ready:          map[string]func() error{},
+	}, nil
 }
 
 // Addr returns the bound address, with a numeric port.
@@ -80,8 +94,8 @@ func (h *HTTP) AddMetrics(sources ...prometheus.Gatherer) {
 	h.sources = append(h.sources, sources...)
 }
 
-// AddReady adds a check to /readyz. It returns nil if the component is ready, and must not block. A later check of the same
-// name replaces the earlier one.
+// AddReady adds a check to /readyz. The check returns nil if its component is ready, and must not
+// block. It replaces any earlier check with the same name.
 func (h *HTTP) AddReady(name string, check func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,18 +109,20 @@ func (h *HTTP) SetElection(check func() error) {
 	h.election = check
 }
 
-// Run serves requests until ctx ends. Then running requests have one second to finish.
+// Run serves requests until ctx ends. Requests in flight then have one second to finish.
 func (h *HTTP) Run(ctx context.Context) error {
 	logger := klog.FromContext(ctx)
 	server := h.server(logger)
 	failed := make(chan error, 1)
 	go func() { failed <- loop.Guard(ctx, "http", func() error { return server.Serve(h.listener) }) }()
 	logger.Info("Serving HTTP", "address", h.Addr(), "metrics", h.cfg.MetricsPath, "pprof", h.cfg.Pprof)
+
 	select {
 	case err := <-failed:
 		return fmt.Errorf("serve HTTP on %s: %w", h.cfg.Address, err)
 	case <-ctx.Done():
 	}
+
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	if server.Shutdown(closing) != nil {
@@ -123,7 +139,7 @@ func (h *HTTP) server(logger klog.Logger) *http.Server {
 		Handler:           h.handler(),
 		ReadTimeout:       readTimeout,
 		ReadHeaderTimeout: readTimeout,
-		WriteTimeout:      writeTimeout, // net/http/pprof adds the time that a profile takes
+		WriteTimeout:      writeTimeout, // net/http/pprof extends this by the duration of a profile.
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          log.New(logWriter{logger}, "", 0),
@@ -140,14 +156,15 @@ func (h *HTTP) handler() http.Handler {
 			mux.Handle(path, limited(path, bounded(serve)))
 		}
 	}
-	mux.Handle(h.cfg.MetricsPath, promhttp.InstrumentMetricHandler(h.own, limited(h.cfg.MetricsPath, http.HandlerFunc(h.serveMetrics))))
+	mux.Handle(h.cfg.MetricsPath,
+		promhttp.InstrumentMetricHandler(h.handlerMetrics, limited(h.cfg.MetricsPath, http.HandlerFunc(h.serveMetrics))))
 	return mux
 }
 
 // serveMetrics serves all metrics, or status 500 if a gatherer fails.
 func (h *HTTP) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	h.mu.Lock()
-	sources := append(slices.Clone(h.sources), h.own)
+	sources := append(slices.Clone(h.sources), h.handlerMetrics)
 	h.mu.Unlock()
 	promhttp.HandlerFor(sources, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 }
@@ -169,12 +186,14 @@ func (h *HTTP) serveReady(w http.ResponseWriter, _ *http.Request) {
 	h.mu.Lock()
 	checks := maps.Clone(h.ready)
 	h.mu.Unlock()
+
 	var missing []string
 	for name, check := range checks {
 		if err := check(); err != nil {
 			missing = append(missing, "not ready: "+name+": "+err.Error())
 		}
 	}
+
 	if len(missing) == 0 {
 		answer(w, http.StatusOK, "ok")
 		return
@@ -194,8 +213,8 @@ func (w logWriter) Write(line []byte) (int, error) {
 // ErrNotYet is the result of a readiness check before its component has started.
 var ErrNotYet = errors.New("not yet")
 
-// CheckAddress returns an error if address is not valid for HTTPConfig. Its text continues a sentence that begins with the
-// address.
+// CheckAddress returns an error if address isn't valid as HTTPConfig.Address. The error's text
+// continues a sentence that begins with the address.
 func CheckAddress(address string) error {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
@@ -207,8 +226,8 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// CheckMetricsPath returns an error if name is not valid as HTTPConfig.MetricsPath. Its text continues a sentence that begins
-// with the path.
+// CheckMetricsPath returns an error if name isn't valid as HTTPConfig.MetricsPath. The error's text
+// continues a sentence that begins with the path.
 func CheckMetricsPath(name string, pprof bool) error {
 	_, isProfile := profiles[name]
 	switch {
@@ -222,22 +241,24 @@ func CheckMetricsPath(name string, pprof bool) error {
 	return nil
 }
 
-// Limits of the diagnostics server, which has no authentication.
+// These limits protect the diagnostics server, which has no authentication.
 const (
 	readTimeout    = 10 * time.Second
 	writeTimeout   = 30 * time.Second
 	idleTimeout    = 2 * time.Minute
-	profileTimeout = 5 * time.Minute // the longest CPU profile or trace
+	profileTimeout = 5 * time.Minute // This limits a CPU profile or a trace.
 	maxHeaderBytes = 64 << 10
 	closeTimeout   = time.Second
 )
 
-// maxInFlight is the highest number of concurrent requests for the metrics, and for each profile. It bounds memory: a scrape
-// holds all samples until the client has read them, and a profile needs more. Two Prometheus servers with retries need less.
+// maxInFlight limits the concurrent requests for the metrics, and for each profile. That bounds the
+// memory, because a scrape holds all samples until the client has read them, and a profile needs
+// even more. It is enough for two Prometheus servers with retries.
 const maxInFlight = 5
 
-// limited serves at most maxInFlight concurrent requests and answers others with 503. A client that does not read the response
-// counts until the server's write timeout. The health pages are not limited.
+// limited serves at most maxInFlight concurrent requests, and answers the others with 503. A client
+// that doesn't read its response counts until the server's write timeout. The health checks aren't
+// limited.
 func limited(path string, next http.Handler) http.Handler {
 	running := make(chan struct{}, maxInFlight)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -247,12 +268,14 @@ func limited(path string, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		default:
 			w.Header().Set("Connection", "close")
-			answer(w, http.StatusServiceUnavailable, fmt.Sprintf("%s serves %d requests at the same time, try again later\n", path, maxInFlight))
+			answer(w, http.StatusServiceUnavailable,
+				fmt.Sprintf("%s serves %d requests at the same time, try again later\n", path, maxInFlight))
 		}
 	})
 }
 
-// bounded adds profileTimeout to the context of a request. net/http/pprof accepts any duration from the query.
+// bounded applies profileTimeout to a request, because net/http/pprof accepts any duration in the
+// query.
 func bounded(next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), profileTimeout)

@@ -172,7 +172,7 @@ func TestListenFailsWhenThePortIsTaken(t *testing.T) {
 func TestServerHasTimeouts(t *testing.T) {
 	t.Parallel()
 	for _, pprof := range []bool{false, true} {
-		h := &HTTP{cfg: HTTPConfig{MetricsPath: "/metrics", Pprof: pprof}, own: prometheus.NewRegistry()}
+		h := &HTTP{cfg: HTTPConfig{MetricsPath: "/metrics", Pprof: pprof}, handlerMetrics: prometheus.NewRegistry()}
 		server := h.server(klog.Background())
 		for name, limit := range map[string]time.Duration{
 			"read": server.ReadTimeout, "header": server.ReadHeaderTimeout, "write": server.WriteTimeout,

@@ -11,11 +11,16 @@ import (
 // ServiceAccountDir is the directory of the service account's namespace and token in a pod.
 const ServiceAccountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-// Pod identifies the pod that a service account token is bound to. Both fields are empty if it is bound to none.
-type Pod struct{ Name, UID string }
+// Pod identifies the pod that a service account token is bound to. Both fields are empty if the
+// token isn't bound to a pod.
+type Pod struct {
+	Name string
+	UID  string
+}
 
-// ReadServiceAccount reads from dir the namespace of the service account and the pod that its token is bound to. Values that
-// cannot be read are empty, as outside a cluster. The token is not verified, since it only identifies this process.
+// ReadServiceAccount returns the namespace of the service account in dir, and the pod that its
+// token is bound to. A value that can't be read is empty, for example outside a cluster. The token
+// isn't verified, because it is used only to identify this process.
 func ReadServiceAccount(dir string) (namespace string, pod Pod) {
 	if text, err := os.ReadFile(filepath.Join(dir, "namespace")); err == nil { //nolint:gosec // a fixed path
 		namespace = strings.TrimSpace(string(text))
@@ -28,6 +33,7 @@ func ReadServiceAccount(dir string) (namespace string, pod Pod) {
 
 // tokenPod returns the pod that a service account token is bound to.
 func tokenPod(token string) Pod {
+	// The token is a JWT, which consists of a header, a payload and a signature.
 	parts := strings.Split(strings.TrimSpace(token), ".")
 	if len(parts) != 3 {
 		return Pod{}
@@ -36,6 +42,7 @@ func tokenPod(token string) Pod {
 	if err != nil {
 		return Pod{}
 	}
+
 	var claims struct {
 		Kubernetes struct {
 			Pod struct {
