@@ -1,6 +1,7 @@
-// Package loop runs a reconcile function for the keys of a workqueue, with per-key backoff, panic recovery and graceful
-// shutdown. With Config.Flow and ObserveCall it shares the workers fairly among classes and namespaces, and retries
-// failed keys early when their backend has recovered.
+// Package loop runs a reconcile function for the keys of a workqueue, with per-key backoff, panic
+// recovery and graceful shutdown. With Config.Flow and ObserveCall, it shares the workers fairly
+// among StorageClasses and namespaces, and retries failed keys early when their storage backend has
+// recovered.
 //
 // # The ordinary path
 //
@@ -13,8 +14,8 @@
 //
 //   - backoff.go computes how its delay grows.
 //   - retries.go remembers the failing keys, and retries them early when another key shows that the
-//     cause has gone.
-//   - probes.go retries one of them early to find out whether it has.
+//     cause is gone.
+//   - probes.go retries a single key early to find out whether the cause is gone.
 //
 // # Helpers
 //

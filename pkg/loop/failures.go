@@ -9,28 +9,29 @@ import (
 // maxFailures is the maximum number of errors that Failures keeps.
 const maxFailures = 5
 
-// Failures collects errors, for instance of a loop over objects that continues after an error. The zero value is empty. It is not safe for
-// concurrent use.
+// Failures collects errors, for example in a loop over objects that continues after an error. The
+// zero value is ready to use. It isn't safe for concurrent use.
 type Failures struct {
 	kept []error
-	more int // errors that are not kept
+	// omitted counts the errors that weren't kept.
+	omitted int
 }
 
-// Add adds an error; nil is ignored. Only the first errors are kept, the others are counted.
+// Add adds an error, and ignores nil. Only the first few errors are kept, and the rest are counted.
 func (f *Failures) Add(err error) {
 	switch {
 	case err == nil:
 	case len(f.kept) < maxFailures:
 		f.kept = append(f.kept, err)
 	default:
-		f.more++
+		f.omitted++
 	}
 }
 
 // Err joins the errors. It returns nil if there were none.
 func (f *Failures) Err() error {
-	if f.more == 0 {
+	if f.omitted == 0 {
 		return errors.Join(f.kept...)
 	}
-	return errors.Join(append(slices.Clip(f.kept), fmt.Errorf("and %d more", f.more))...)
+	return errors.Join(append(slices.Clip(f.kept), fmt.Errorf("and %d more", f.omitted))...)
 }

@@ -5,38 +5,48 @@ import (
 	"time"
 )
 
-// Flow says on whose behalf a key is processed. Classes take turns. Within a class first attempts go before retries,
-// and namespaces take turns.
+// Flow says on whose behalf a key is processed, so that the workers can be shared fairly.
+// StorageClasses take turns. Within a class, first attempts go before retries, and namespaces take
+// turns.
 type Flow struct {
-	Class, Namespace string
-	// Background keys go after the others, and occupy at most half of the workers, or the only one.
+	Class     string
+	Namespace string
+	// Background gives the key a lower priority. Such keys occupy at most half of the workers, or
+	// one worker if there is only one.
 	Background bool
 }
 
-// ticket is a key that waits for a worker or has one.
+// ticket is a key that is waiting for a worker, or is being processed.
 type ticket[K comparable] struct {
-	key    K
-	flow   Flow
+	key  K
+	flow Flow
+	// retry reports whether the key has failed before.
 	retry  bool
 	queued time.Time
 }
 
 // fairQueue decides which key gets the next worker. It is the workqueue.Queue of a Loop.
 //
-// The Get of a workqueue cannot wait for anything but a key. So the one goroutine that calls Get first waits in assign,
-// and Pop returns the key that assign chose.
+// A workqueue's Get can wait only for a key, and not for a free worker or a paused class. So the
+// single goroutine that calls Get first waits in assign, and Pop then returns the key that assign
+// chose.
 type fairQueue[K comparable] struct {
 	workers int
 	flowOf  func(K) Flow
 	retries *retries[K]
 
-	mu       sync.Mutex
-	changed  sync.Cond // a waiting key may be able to start
-	closed   bool
-	order    line[*ticket[K]]
-	waiting  map[K]*ticket[K] // the tickets in order
-	assigned *ticket[K]       // between assign and Pop
+	mu sync.Mutex
+	// changed is signaled when a waiting key may be able to start.
+	changed sync.Cond
+	closed  bool
+	// order holds the waiting tickets in the order in which they get a worker.
+	order line[*ticket[K]]
+	// waiting holds the same tickets by key.
+	waiting map[K]*ticket[K]
+	// assigned is the ticket that assign has chosen, until Pop returns its key.
+	assigned *ticket[K]
 
+	// The following fields count the occupied workers: in total, for background keys, and by class.
 	busy           int
 	busyBackground int
 	busyByClass    map[string]int
@@ -51,6 +61,7 @@ func newFairQueue[K comparable](workers int, flowOf func(K) Flow, retries *retri
 		busyByClass: map[string]int{},
 	}
 	q.changed.L = &q.mu
+
 	q.order = &priority[*ticket[K]]{
 		isLow: func(t *ticket[K]) bool { return t.flow.Background },
 		high:  byClass[K](q.classPaused),
@@ -59,6 +70,7 @@ func newFairQueue[K comparable](workers int, flowOf func(K) Flow, retries *retri
 	return q
 }
 
+// byClass returns a line in which classes take turns, except while they are paused.
 func byClass[K comparable](paused func(class string) bool) line[*ticket[K]] {
 	return &roundRobin[string, *ticket[K]]{
 		groupOf: func(t *ticket[K]) string { return t.flow.Class },
@@ -67,6 +79,7 @@ func byClass[K comparable](paused func(class string) bool) line[*ticket[K]] {
 	}
 }
 
+// byAttempt returns the line for one class, in which first attempts overtake retries.
 func byAttempt[K comparable]() line[*ticket[K]] {
 	return &priority[*ticket[K]]{
 		isLow: func(t *ticket[K]) bool { return t.retry },
@@ -82,13 +95,16 @@ func byNamespace[K comparable]() line[*ticket[K]] {
 	}
 }
 
-// classPaused reports whether the class must leave the free workers to others. Stalled classes leave a tenth together,
-// or two of them would take all. The caller holds mu.
+// classPaused reports whether the class must leave the free workers to others, because it is
+// stalled, which means that its calls to the driver time out. All stalled classes together must
+// leave a tenth of the workers. With a limit for each class, two of them could take all workers.
+// The caller must hold mu.
 func (q *fairQueue[K]) classPaused(class string) bool {
 	limit := max(1, q.workers-max(1, q.workers/10))
 	if q.busy < limit || !q.retries.stalled(class) {
 		return false
 	}
+
 	stalled := 0
 	for other, busy := range q.busyByClass {
 		if q.retries.stalled(other) {
@@ -98,6 +114,7 @@ func (q *fairQueue[K]) classPaused(class string) bool {
 	return stalled >= limit
 }
 
+// backgroundPaused is like classPaused, but also applies the limit for background keys.
 func (q *fairQueue[K]) backgroundPaused(class string) bool {
 	return q.busyBackground >= max(1, q.workers/2) || q.classPaused(class)
 }
@@ -144,7 +161,8 @@ func (q *fairQueue[K]) Pop() K {
 	return key
 }
 
-// assign waits until a key may start, and gives it a worker until release. It returns false after shutDown.
+// assign waits until a key may start, and reserves a worker for it until release is called. It
+// returns false after shutDown.
 func (q *fairQueue[K]) assign() (*ticket[K], bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

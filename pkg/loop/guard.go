@@ -16,14 +16,15 @@ const (
 	// maxPanic and maxStack limit the size in bytes of the logged value and stack of a panic.
 	maxPanic = 1 << 10
 	maxStack = 64 << 10
-	// restartAfter is the delay of Restart.
+	// restartAfter is how long Restart waits after a panic.
 	restartAfter = time.Second
 )
 
 // panics counts the panics of all components of this process.
 var panics = prometheus.NewCounterVec(prometheus.CounterOpts{
-	Subsystem: "controller", Name: "panics_recovered_total",
-	Help: "Panics that were recovered, by the component in which they occurred. Each one is a bug; the log has its stack.",
+	Subsystem: "controller",
+	Name:      "panics_recovered_total",
+	Help:      "Panics that were recovered, by the component in which they occurred. Each one is a bug; the log has its stack.",
 }, []string{"component"})
 
 // Panics returns the metric controller_panics_recovered_total.
@@ -34,14 +35,16 @@ func CountPanic(component string) { panics.WithLabelValues(component).Inc() }
 
 // PanicError is a panic that Guard recovered.
 type PanicError struct {
-	component, value string
+	component string
+	value     string
 }
 
 func (e *PanicError) Error() string { return fmt.Sprintf("panic in %s: %s", e.component, e.value) }
 
-// Guard calls f and returns its error. It recovers a panic of f, counts it, logs it with its stack, and returns it as a
-// *PanicError. f must unlock by defer what it locks. component is a label of the metric and must be a constant. Guard may be
-// called concurrently.
+// Guard calls f and returns its error. If f panics, Guard recovers, counts the panic, logs it with
+// its stack, and returns it as a *PanicError. f must therefore release its locks with defer.
+// component becomes a label of the metric, and must be a constant. Guard may be called
+// concurrently.
 func Guard(ctx context.Context, component string, f func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {
@@ -51,7 +54,7 @@ func Guard(ctx context.Context, component string, f func() error) (err error) {
 	return f()
 }
 
-// GuardFunc is Guard for a function without an error.
+// GuardFunc is like Guard, for a function that returns no error.
 func GuardFunc(ctx context.Context, component string, f func()) {
 	_ = Guard(ctx, component, func() error {
 		f()
@@ -59,7 +62,8 @@ func GuardFunc(ctx context.Context, component string, f func()) {
 	})
 }
 
-// Restart calls f until it returns or ctx ends. After a panic of f it calls f again, with a delay of one second.
+// Restart calls f, and calls it again one second after each panic. It returns once f has returned
+// normally, or if ctx ends during that pause.
 func Restart(ctx context.Context, component string, f func(context.Context)) {
 	for {
 		err := Guard(ctx, component, func() error {
@@ -77,10 +81,12 @@ func Restart(ctx context.Context, component string, f func(context.Context)) {
 	}
 }
 
-// recovered counts and logs a panic. The deferred function must call it, so that the stack is that of the panic.
+// recovered counts and logs a panic. It must be called from the deferred function, so that the
+// stack still shows where the panic occurred.
 func recovered(ctx context.Context, component string, value any) error {
 	CountPanic(component)
 	err := &PanicError{component: component, value: text.Cut(fmt.Sprint(value), maxPanic)}
-	klog.FromContext(ctx).Error(err, "Panic recovered", "component", component, "stack", text.Cut(string(debug.Stack()), maxStack))
+	klog.FromContext(ctx).Error(err, "Panic recovered",
+		"component", component, "stack", text.Cut(string(debug.Stack()), maxStack))
 	return err
 }

@@ -12,37 +12,46 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Process processes a key. It is never called concurrently for the same key. Its context is the work context of Run;
-// see UntilStop. A panic has the same effect as Requeue.
+// Process reconciles one key. It is never called concurrently for the same key. Its context derives
+// from the work context of Run, so it outlasts the start of a shutdown (see UntilStop). A panic has
+// the same effect as returning Requeue.
 type Process[K comparable] func(ctx context.Context, key K) Result
 
 // Config configures a Loop.
 type Config[K comparable] struct {
-	// Name is the name in logs, the label "name" of the workqueue metrics, and the component of panics. Required.
+	// Name is required. It identifies the loop in logs, in the label "name" of the workqueue
+	// metrics, and in the metric of recovered panics.
 	Name string
-	// Workers is the number of keys that are processed concurrently. Zero means that no keys are processed.
+	// Workers is the number of keys that are processed concurrently. If it is zero, no keys are
+	// processed.
 	Workers int
-	// Gate is called before each key is processed and may block to pause the loop. It gets the stop context of Run, and
-	// returns an error only if that has ended. Nil means no pause.
+	// Gate is optional. It is called before each key is processed, and may block to pause the loop.
+	// It gets the stop context of Run, and returns an error only if that context has ended.
 	Gate func(ctx context.Context) error
-	// RetryStart and RetryMax bound the delays of Requeue and RequeueBusy. Required.
-	RetryStart, RetryMax time.Duration
-	// BusyMax, optional, is the longest delay of RequeueBusy if that is to be less than RetryMax.
+	// RetryStart and RetryMax are the shortest and the longest delay of Requeue and RequeueBusy.
+	// Both are required.
+	RetryStart time.Duration
+	RetryMax   time.Duration
+	// BusyMax is optional, and lowers the longest delay of RequeueBusy below RetryMax.
 	BusyMax time.Duration
-	// Flow returns the flow of a key whenever that is added. It must be quick, and must not take a lock that a caller
-	// of the Loop holds. Nil means that all keys have the same flow.
+	// Flow returns the class and namespace of a key each time the key is added. It must be quick,
+	// and must not take a lock that a caller of the Loop holds. If it is nil, all keys have the
+	// same flow.
 	Flow func(key K) Flow
-	// Waited, optional, gets the time that a key waited for a worker and for Gate, if it then called the driver.
+	// Waited is optional. For each key that goes on to call the driver, it receives how long the
+	// key waited for a worker and for Gate.
 	Waited func(class string, waited time.Duration)
 }
 
 // Loop is a workqueue with its workers. Its methods may be called concurrently, also before Run.
 type Loop[K comparable] struct {
 	cfg Config[K]
-	// queue and busy are the same queue with two rate limiters: that of Requeue and that of RequeueBusy.
-	queue, busy workqueue.TypedRateLimitingInterface[K]
-	fair        *fairQueue[K]
-	retries     *retries[K]
+	// queue and busyQueue are the same queue with different rate limiters, for Requeue and
+	// RequeueBusy respectively.
+	queue     workqueue.TypedRateLimitingInterface[K]
+	busyQueue workqueue.TypedRateLimitingInterface[K]
+	fair      *fairQueue[K]
+	retries   *retries[K]
 }
 
 // New returns a Loop. It processes no keys before Run.
@@ -57,13 +66,16 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, fmt.Errorf("loop %q: %w", cfg.Name, err)
 	}
+
 	if cfg.BusyMax <= 0 {
 		cfg.BusyMax = cfg.RetryMax
 	}
 	cfg.BusyMax = min(cfg.BusyMax, cfg.RetryMax)
+
 	l := &Loop[K]{cfg: cfg, retries: newRetries[K]()}
 	l.fair = newFairQueue(cfg.Workers, l.flowOf, l.retries)
-	// This queue has the only timers: one for each key, set to the earliest time that was asked for.
+
+	// All timers are in this queue. It has one for each key, set to the earliest requested time.
 	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{
 		Name:  cfg.Name,
 		Queue: workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: cfg.Name, Queue: l.fair}),
@@ -73,11 +85,12 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 		return workqueue.NewTypedRateLimitingQueueWithConfig[K](rateLimiter[K]{l.retries, g}, config)
 	}
 	l.queue = limitedBy(growth{start: cfg.RetryStart, limit: cfg.RetryMax, factor: 2})
-	l.busy = limitedBy(growth{start: cfg.RetryStart, limit: cfg.BusyMax, factor: 1.5})
+	l.busyQueue = limitedBy(growth{start: cfg.RetryStart, limit: cfg.BusyMax, factor: 1.5})
 	return l, nil
 }
 
-// flowOf calls Config.Flow. That runs inside the workqueue, where a panic would lose the key or end the process.
+// flowOf calls Config.Flow and recovers from a panic. It runs inside the workqueue, where a panic
+// would lose the key or end the process.
 func (l *Loop[K]) flowOf(key K) (flow Flow) {
 	if l.cfg.Flow != nil {
 		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) }) //nolint:forbidigo // a workqueue passes no context
@@ -85,8 +98,8 @@ func (l *Loop[K]) flowOf(key K) (flow Flow) {
 	return flow
 }
 
-// Add queues the key without a delay, also if AddAfter or a backoff has delayed it. A key that is being processed is
-// processed again afterwards. After Run has ended Add does nothing.
+// Add queues the key immediately, even if AddAfter or a backoff has delayed it. A key that is being
+// processed is processed again afterwards. Add does nothing once Run has ended.
 func (l *Loop[K]) Add(key K) { l.queue.Add(key) }
 
 // AddAfter queues the key after d.
@@ -95,23 +108,24 @@ func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 // Forget resets the backoff of the key.
 func (l *Loop[K]) Forget(key K) { l.queue.Forget(key) }
 
-// DriverReconnected retries a few failing keys of each class and error code without a delay, because a restart may have
-// cured the driver. If they succeed, they wake the others; see ObserveCall.
+// DriverReconnected wakes a few failing keys of each class and error code, because a restart may
+// have fixed the driver. To wake a key is to retry it before its backoff ends. If those keys
+// succeed, they wake the others, as described for ObserveCall.
 func (l *Loop[K]) DriverReconnected() { l.wake(l.retries.reconnected()) }
 
-// WokenAfterReconnect reports whether the key was woken to repeat a call that failed before the driver reconnected. It
-// stays true until the next call of the key.
+// WokenAfterReconnect reports whether the key was woken to repeat a call that failed before the
+// driver reconnected. The result stays true until the key's next call.
 func (l *Loop[K]) WokenAfterReconnect(key K) bool { return l.retries.wokenAfterReconnect(key) }
 
-// WokenAfterSuccess reports whether the key was woken for its current pass, and a new key of its class
-// has succeeded since its last call; see ObserveTypicalCall.
+// WokenAfterSuccess reports whether the key is being processed because it was woken, and a new key
+// of its class has succeeded since its last call. See ObserveTypicalCall.
 func (l *Loop[K]) WokenAfterSuccess(key K) bool { return l.retries.wokenAfterProbe(key) }
 
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
-// Run processes keys until stop ends, and returns when the last call of process has returned. process gets the context
-// work, which must end later than stop, so that these calls can finish.
+// Run processes keys until stop ends, and returns when the last call of process has returned.
+// process gets the context work, which must end later than stop, so that running calls can finish.
 func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 	logger := klog.LoggerWithName(klog.FromContext(work), l.cfg.Name)
 	work = withStop(klog.NewContext(work, logger), stop)
@@ -119,20 +133,22 @@ func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 	if l.cfg.Workers > 0 {
 		workers.Go(func() { l.dispatch(stop, work, process, &workers) })
 	}
+
 	<-stop.Done()
 	l.fair.shutDown()
 	l.queue.ShutDown()
 	workers.Wait()
 }
 
-// dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers would keep the memory
-// of their grown stacks while they are idle.
+// dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers
+// would hold on to their large stacks while they are idle.
 func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], workers *sync.WaitGroup) {
 	for {
 		t, ok := l.fair.assign()
 		if !ok || stop.Err() != nil {
 			return
 		}
+
 		key, _ := l.queue.Get()
 		finish := func() {
 			l.queue.Done(key)
@@ -142,7 +158,9 @@ func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], worke
 			finish()
 			continue
 		}
-		wasWoken := l.retries.begin(key) // This comes after Gate, so that a key that waits there for the driver can be woken.
+
+		// This comes after Gate, so that a key that waits there for the driver can still be woken.
+		wasWoken := l.retries.begin(key)
 		workers.Go(func() {
 			defer finish()
 			growStack()
@@ -151,8 +169,8 @@ func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], worke
 	}
 }
 
-// admit waits for Gate. It returns false if the key must not be processed now. After a panic of Gate the key is queued
-// again with its backoff.
+// admit waits for Gate, and reports whether the key may be processed now. If Gate panics, the key
+// is requeued with its backoff.
 func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	if l.cfg.Gate == nil {
 		return true
@@ -165,7 +183,7 @@ func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	return err == nil
 }
 
-// step processes one key. After a panic it is queued again with its backoff.
+// step processes one key. If process panics, the key is requeued with its backoff.
 func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], wasWoken bool) {
 	logger := klog.LoggerWithValues(klog.FromContext(work), "key", t.key)
 	waited := time.Since(t.queued)
@@ -181,13 +199,15 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, t.key) })
 	logger.V(5).Info("Processed", "result", result.String())
 
+	// A woken key that made no call hasn't shown whether the driver works, so wake another.
 	if wasWoken && !called.Load() {
 		l.wake(l.retries.passOn(t.key))
 	}
 	l.schedule(t.key, result)
 }
 
-// noteCall remembers a failed call, or wakes the keys that may succeed like this one.
+// noteCall remembers a failed call. After a successful call, it wakes keys that may now succeed
+// too.
 func (l *Loop[K]) noteCall(t *ticket[K], err error, mayProbe bool) {
 	if err != nil {
 		l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
@@ -211,15 +231,16 @@ func (l *Loop[K]) schedule(key K, result Result) {
 	case requeue:
 		l.queue.AddRateLimited(key)
 	case requeueBusy:
-		l.busy.AddRateLimited(key)
+		l.busyQueue.AddRateLimited(key)
 	case requeueAfter:
 		l.queue.AddAfter(key, result.delay)
 	case wait:
+		// Other code adds the key again.
 	}
 }
 
-// wakeDelay is the shortest delay of a wake-up. Without one, AddAfter would not move the timer of the key, which could
-// then queue it again during its pass.
+// wakeDelay is the shortest delay for waking a key. Without a delay, AddAfter would leave the key's
+// timer in place, which could then queue the key again while it is being processed.
 const wakeDelay = 10 * time.Millisecond
 
 func (l *Loop[K]) wake(wakeUps []wakeUp[K]) {
@@ -228,19 +249,21 @@ func (l *Loop[K]) wake(wakeUps []wakeUp[K]) {
 	}
 }
 
-// observerKey is the key of the function behind ObserveCall in the context of Process.
+// observerKey is the context key for the function that ObserveCall calls.
 type observerKey struct{}
 
-// ObserveCall tells the loop the result of a call that was sent to the driver: nil, or an error with a gRPC status. ctx
-// must be the context of Process or derived from it, else nothing happens.
+// ObserveCall tells the loop the result of a call to the driver, which is nil or an error with a
+// gRPC status. It does nothing unless ctx is the context of Process, or is derived from it.
 //
-// A class whose calls run into their deadline leaves a tenth of the workers to other classes until a call succeeds.
-// When a key succeeds after a failure, the keys of its class that failed with the same code and returned Requeue or
-// RequeueBusy are retried early: gradually, and each at most once in its current delay.
+// A class whose calls time out leaves a tenth of the workers to other classes until a call
+// succeeds. When a key succeeds after a failure, the keys of its class that failed with the same
+// code and returned Requeue or RequeueBusy are retried early. That happens gradually, and at most
+// once during each delay of a key.
 func ObserveCall(ctx context.Context, err error) { observeCall(ctx, err, false) }
 
-// ObserveTypicalCall is ObserveCall for a call whose result says something about its whole class. If a
-// new key succeeds with one, a key that has failed with one is retried early.
+// ObserveTypicalCall is like ObserveCall, for a call whose result says something about its whole
+// class. When such a call succeeds for a new key, a key for which such a call has failed is retried
+// early.
 func ObserveTypicalCall(ctx context.Context, err error) { observeCall(ctx, err, true) }
 
 func observeCall(ctx context.Context, err error, mayProbe bool) {
@@ -271,13 +294,15 @@ func Done() Result { return Result{} }
 // Requeue queues the key again after its backoff, which doubles and has jitter.
 func Requeue() Result { return Result{kind: requeue} }
 
-// RequeueBusy is Requeue for work that may be in progress elsewhere: the same backoff grows only by half.
+// RequeueBusy is like Requeue, for work that may be in progress elsewhere. It uses the same
+// backoff, but increases it only by half.
 func RequeueBusy() Result { return Result{kind: requeueBusy} }
 
-// RequeueAfter queues the key again after d, without a delay if d ≤ 0. It does not change the backoff of the key.
+// RequeueAfter queues the key again after d, or immediately if d isn't positive. It doesn't change
+// the key's backoff.
 func RequeueAfter(d time.Duration) Result { return Result{kind: requeueAfter, delay: d} }
 
-// Wait does not queue the key: other code adds it again. It does not change the backoff of the key.
+// Wait leaves it to other code to add the key again. It doesn't change the key's backoff.
 func Wait() Result { return Result{kind: wait} }
 
 // String returns the result for logs.
@@ -288,5 +313,5 @@ func (r Result) String() string {
 	return [...]string{done: "done", requeue: "requeue", requeueBusy: "requeue: busy", wait: "wait"}[r.kind]
 }
 
-// Delay returns the argument of RequeueAfter, zero for other results.
+// Delay returns the argument of RequeueAfter, or zero for other results.
 func (r Result) Delay() time.Duration { return r.delay }

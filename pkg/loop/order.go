@@ -2,17 +2,18 @@ package loop
 
 import "container/list"
 
-// line is an order of waiting items. Lines nest. What decides the position of an item must not change while it waits.
+// line is a queue of waiting items. Lines can be nested, which is how fairQueue combines priorities
+// and turns. The properties that decide an item's position must not change while it waits.
 type line[T comparable] interface {
 	push(item T)
 	// remove removes an item that is in the line.
 	remove(item T)
-	// pop removes the next item. It returns false if none may leave now.
+	// pop removes and returns the next item. It returns false if no item may leave now.
 	pop() (T, bool)
 	empty() bool
 }
 
-// fifo is a line in the order of arrival. The zero value is empty.
+// fifo is a first-in, first-out line. The zero value is empty.
 type fifo[T comparable] struct {
 	items    list.List
 	elements map[T]*list.Element
@@ -41,7 +42,7 @@ func (f *fifo[T]) pop() (T, bool) {
 
 func (f *fifo[T]) empty() bool { return f.items.Len() == 0 }
 
-// all yields the items in order. A caller that changes the line must stop.
+// all yields the items in order. A caller that changes the line must stop iterating.
 func (f *fifo[T]) all(yield func(T) bool) {
 	for element := f.items.Front(); element != nil; element = element.Next() {
 		if item, _ := element.Value.(T); !yield(item) {
@@ -50,15 +51,17 @@ func (f *fifo[T]) all(yield func(T) bool) {
 	}
 }
 
-// roundRobin is a line whose groups take turns.
+// roundRobin is a line that divides its items into groups, which take turns.
 type roundRobin[G, T comparable] struct {
 	groupOf func(T) G
 	newLine func() line[T]
-	// paused, optional, reports whether a group must wait. It keeps its turn.
+	// paused is optional, and reports whether a group must wait. A paused group keeps its turn.
 	paused func(G) bool
 
-	groups map[G]line[T] // none is empty
-	turns  fifo[G]
+	// groups holds the line of each group that has items.
+	groups map[G]line[T]
+	// turns holds the same groups, starting with the one whose turn is next.
+	turns fifo[G]
 }
 
 func (r *roundRobin[G, T]) push(item T) {
@@ -104,15 +107,19 @@ func (r *roundRobin[G, T]) dropIfEmpty(group G) {
 	}
 }
 
-// maxOvertakes is how many items of high priority go before one of low priority, so that those do not starve.
+// maxOvertakes is how many high-priority items may go before a waiting low-priority item. The limit
+// prevents starvation.
 const maxOvertakes = 9
 
 // priority is a line in which some items overtake the others.
 type priority[T comparable] struct {
-	isLow     func(T) bool
-	high, low line[T]
+	isLow func(T) bool
+	high  line[T]
+	low   line[T]
 
-	overtakes int // since an item of low priority left
+	// overtakes counts the consecutive high-priority items that left while a low-priority item was
+	// waiting.
+	overtakes int
 }
 
 func (p *priority[T]) push(item T)   { p.lineOf(item).push(item) }
@@ -125,12 +132,15 @@ func (p *priority[T]) pop() (T, bool) {
 	if p.overtakes >= maxOvertakes {
 		first, second = second, first
 	}
+
 	item, ok := first.pop()
 	if !ok {
 		item, ok = second.pop()
 	}
+
 	switch {
 	case !ok:
+		// No item left the line, so the count stays the same.
 	case p.isLow(item) || p.low.empty():
 		p.overtakes = 0
 	default:

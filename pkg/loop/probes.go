@@ -6,26 +6,32 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// When a key succeeds at its first call, the storage system may have been repaired. This file retries
-// a failing key of that class early to find out. It calls that retry a probe, which is not CSI's Probe.
+// When a new key's first call to the driver succeeds, the storage system may have been repaired. To
+// find out, one failing key of the same StorageClass is woken, which means that it is retried before
+// its backoff ends. That retry is called a probe, and is unrelated to CSI's Probe call.
 
-// minProbeGain is how much earlier than its next retry a probe must be to be worth a call.
+// minProbeGain is how much earlier than the key's regular retry a probe must be to be worth a call.
 const minProbeGain = 30 * time.Second
 
-// probeState says whether a failing key can be a probe. Each is one at most once, because a hopeless
-// key would otherwise be retried for as long as others succeed.
+// probeState says whether a failing key can serve as a probe. Each key does so at most once,
+// because a key that can never succeed would otherwise be retried for as long as others succeed.
 type probeState int
 
 const (
+	// probeUnsuitable means that the key hasn't been offered as a probe.
 	probeUnsuitable probeState = iota
+	// probeAvailable means that the key can be chosen.
 	probeAvailable
+	// probeSpent means that the key has already been chosen once.
 	probeSpent
 )
 
-// offerProbe follows callFailed for a key that can be a probe. Only a new failure asks for one.
+// offerProbe makes the key available as a probe. It is called after callFailed. Only a new failure,
+// either of this key or with this cause, makes the class want another probe.
 func (r *retries[K]) offerProbe(key K) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	f := r.keys[key]
 	if f == nil || f.backend == nil || f.probe == probeSpent {
 		return
@@ -41,8 +47,8 @@ func (r *retries[K]) offerProbe(key K) {
 	f.probe = probeAvailable
 }
 
-// chooseProbes precedes callSucceeded. If that was the key's first call, it returns one key of the
-// class to wake for each cause that wants a probe.
+// chooseProbes is called after a successful call, before callSucceeded. Unless that call was a
+// retry, it returns one key of the class to wake for each cause of failure that wants a probe.
 func (r *retries[K]) chooseProbes(key K, class string, flowOf func(K) Flow) (wakeUps []wakeUp[K]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +72,7 @@ func (r *retries[K]) chooseProbes(key K, class string, flowOf func(K) Flow) (wak
 	return wakeUps
 }
 
-// wakeProbe wakes the first of the sleepers that is worth a probe. mu is held.
+// wakeProbe wakes the first of the sleeping keys that is worth a probe. The caller must hold mu.
 func (r *retries[K]) wakeProbe(sleepers *fifo[K], flowOf func(K) Flow) (_ wakeUp[K], found bool) {
 	now := time.Now()
 	for key := range sleepers.all {
@@ -87,18 +93,20 @@ func (r *retries[K]) wakeProbe(sleepers *fifo[K], flowOf func(K) Flow) (_ wakeUp
 
 func (f *failure[K]) isWorthProbing(now time.Time) bool {
 	gain := f.due.Sub(now)
-	// After InvalidArgument a claim pauses, so the end of its delay may not bring a call. The length of
-	// that delay still keeps the only probe from being spent before anybody could repair anything.
+	// After InvalidArgument, the provisioner pauses the claim, so the end of its delay may not lead
+	// to a call. The whole length of the delay counts instead. That still keeps the key's only
+	// probe from being spent before anybody could have repaired anything.
 	if f.cause.code == codes.InvalidArgument {
 		gain = f.due.Sub(f.earliest)
 	}
 	return f.probe == probeAvailable && gain > minProbeGain
 }
 
-// wokenAfterProbe reports whether the key was woken, and its class has had a probe since its last call.
+// wokenAfterProbe reports whether the key was woken, and its class has had a probe since the key's
+// last call.
 func (r *retries[K]) wokenAfterProbe(key K) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f := r.keys[key]
-	return f != nil && f.early && f.backend != nil && f.probes != f.backend.probes
+	return f != nil && f.wasWoken && f.backend != nil && f.probesAtCall != f.backend.probes
 }

@@ -10,18 +10,22 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// wakesPerSuccess is how many keys a successful retry wakes. So the calls double while they succeed, and a backend that
-// throttles refuses at most that many additional calls for each one that it serves.
+// wakesPerSuccess is how many keys a successful retry wakes. To wake a key is to retry it before
+// its backoff ends. The calls thus double for as long as they succeed, and a storage backend that
+// throttles has to refuse at most this many additional calls for each one that it serves.
 const wakesPerSuccess = 2
 
-// wakesPerReconnect is how many keys of each class and cause are woken when the driver is back. Waking all of them would
-// multiply the load on a driver that keeps restarting, and a single one might fail for a reason of its own.
+// wakesPerReconnect is how many keys of each class and cause are woken when the driver reconnects.
+// Waking all of them would multiply the load on a driver that keeps restarting, and a single key
+// might fail for a reason of its own.
 const wakesPerReconnect = 8
 
-// cause is how a call has failed. Keys of a class that have the same cause are likely to recover together.
+// cause describes how a call to the driver failed. The keys of a StorageClass that have the same
+// cause are likely to recover together.
 type cause struct {
 	code codes.Code
-	// connectionLost tells a call that ended with the connection from one to which the driver responded with that code.
+	// connectionLost distinguishes a call that ended because the connection was lost from a call to
+	// which the driver responded with the same code.
 	connectionLost bool
 }
 
@@ -32,12 +36,14 @@ func causeOf(err error) cause {
 	return cause{code: code, connectionLost: cutOff && code != codes.DeadlineExceeded}
 }
 
-// retries remembers the keys that have failed, and decides when they are tried again: after their backoff, or earlier
-// when another key shows that the cause has gone. Its methods may be called concurrently.
+// retries remembers the keys that have failed, and decides when they are retried: after their
+// backoff, or earlier if another key shows that the cause is gone. Its methods may be called
+// concurrently.
 type retries[K comparable] struct {
-	mu       sync.Mutex
-	keys     map[K]*failure[K]
-	backends map[string]*backend[K] // by class, while the last call of one of its keys has failed
+	mu   sync.Mutex
+	keys map[K]*failure[K]
+	// backends has an entry for each class that has a key whose last call failed.
+	backends map[string]*backend[K]
 	// connection counts how often the driver has reconnected.
 	connection int
 }
@@ -45,43 +51,56 @@ type retries[K comparable] struct {
 // failure is the state of a key from its first failure until it is done.
 type failure[K comparable] struct {
 	requeues int
-	mean     float64 // see growth.grow
-	// The current delay ends at due. A wake-up does not end it before earliest.
-	earliest, due time.Time
-	phase         phase
-	// early is set if the key was woken for its last pass.
-	early bool
+	// mean is the mean of the current delay, as a multiple of the shortest delay.
+	mean float64
+	// earliest is the earliest time at which the key is retried if it is woken.
+	earliest time.Time
+	// due is when the current delay ends.
+	due   time.Time
+	phase phase
+	// wasWoken reports whether the key was woken for its latest pass, which is one call of Process.
+	wasWoken bool
 
-	// backend, cause and connection describe the last call. backend is nil unless that has failed.
+	// backend, cause and connection describe the key's last call. backend is nil unless that call
+	// failed.
 	backend    *backend[K]
 	cause      cause
 	connection int
-	// wokenAfterReconnect is set if the key has been woken since that call, and the driver had reconnected by then.
+	// wokenAfterReconnect reports whether the key has been woken since that call, and the driver
+	// had reconnected by then.
 	wokenAfterReconnect bool
-	// probes is the count of the backend at that call.
-	probes int
-	probe  probeState
+	// probesAtCall is the value of backend.probes at the time of that call.
+	probesAtCall int
+	// probe says whether the key may be woken to test for a recovery. See probes.go.
+	probe probeState
 }
 
+// phase says whether a failing key can be woken.
 type phase int
 
 const (
-	active   phase = iota // the key cannot be woken
-	sleeping              // it is in backend.sleepers
-	woken                 // its next pass is an additional one within its delay
+	// active means that the key can't be woken.
+	active phase = iota
+	// sleeping means that the key is in backend.sleepers, where it waits for its delay to end.
+	sleeping
+	// woken means that the key's next pass is an additional one within its delay.
+	woken
 )
 
-// backend is what the calls of a class have shown.
+// backend is what the calls for one StorageClass have shown about its storage system.
 type backend[K comparable] struct {
-	class    string
-	failures int // that refer to it
-	// stalled is true from a call that ran into its deadline until one succeeds. Other errors do not end it: many
-	// drivers answer Aborted at once while an earlier call hangs.
-	stalled  bool
+	class string
+	// failures counts the keys that refer to this backend.
+	failures int
+	// stalled is true from when a call times out until a call succeeds. Other errors don't reset
+	// it, because many drivers immediately return Aborted while an earlier call hangs.
+	stalled bool
+	// sleepers holds the keys that can be woken, by the cause of their failure.
 	sleepers map[cause]*fifo[K]
-	// wantsProbe is true from a new failure until the next probe, and probes counts those.
+	// wantsProbe is true for a cause from a new failure until the next probe.
 	wantsProbe map[cause]bool
-	probes     int
+	// probes counts the probes of this class.
+	probes int
 }
 
 // wakeUp is a key to queue, and when.
@@ -115,30 +134,35 @@ func (r *retries[K]) begin(key K) (wasWoken bool) {
 	if f == nil {
 		return false
 	}
-	f.early = f.phase == woken
+	f.wasWoken = f.phase == woken
 	f.activate(key)
-	return f.early
+	return f.wasWoken
 }
 
+// callFailed remembers that the key's call to the driver has failed.
 func (r *retries[K]) callFailed(key K, class string, why cause) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	b := r.backends[class]
 	if b == nil {
 		b = &backend[K]{class: class, sleepers: map[cause]*fifo[K]{}, wantsProbe: map[cause]bool{}}
 		r.backends[class] = b
 	}
-	b.failures++ // before forgetCall, which drops a backend without failures
+	// This must precede forgetCall, which drops a backend that has no failures.
+	b.failures++
 	b.stalled = b.stalled || why.code == codes.DeadlineExceeded
+
 	f := r.failureOf(key)
 	r.forgetCall(key, f)
 	f.backend = b
 	f.cause = why
 	f.connection = r.connection
-	f.probes = b.probes
+	f.probesAtCall = b.probes
 }
 
-// callSucceeded returns the keys to wake: some of those that have failed like this one.
+// callSucceeded returns the keys to wake after a successful call. If the key's previous call had
+// failed, those are some of the keys that failed in the same way.
 func (r *retries[K]) callSucceeded(key K, class string) []wakeUp[K] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -160,7 +184,8 @@ func (r *retries[K]) reconnected() (wakeUps []wakeUp[K]) {
 	r.connection++
 	for _, b := range r.backends {
 		for why, sleepers := range b.sleepers {
-			if !why.connectionLost { // Otherwise the call may have crashed the driver, and could do so again.
+			// A call that lost the connection may have crashed the driver, and could do so again.
+			if !why.connectionLost {
 				wakeUps = append(wakeUps, r.wakeFirst(sleepers, wakesPerReconnect)...)
 			}
 		}
@@ -175,7 +200,8 @@ func (r *retries[K]) wokenAfterReconnect(key K) bool {
 	return f != nil && f.wokenAfterReconnect
 }
 
-// passOn returns a key to wake in place of one that was woken and made no call, for instance because it was deleted.
+// passOn returns a key to wake in place of a key that was woken but made no call, for example
+// because its object was deleted.
 func (r *retries[K]) passOn(key K) []wakeUp[K] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,17 +211,19 @@ func (r *retries[K]) passOn(key K) []wakeUp[K] {
 	return nil
 }
 
-// backOff returns the delay after a failed pass. A key that was woken in vain waits for the rest of its delay, and is
-// not woken again meanwhile.
+// backOff returns the delay after a failed pass. A key that was woken and failed again waits for
+// the rest of its delay, and isn't woken again during that time.
 func (r *retries[K]) backOff(key K, g growth) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	f := r.failureOf(key)
 	f.requeues++
 	now := time.Now()
-	if f.early && f.due.After(now) {
+	if f.wasWoken && f.due.After(now) {
 		return max(f.due.Sub(now), min(g.start, g.limit))
 	}
+
 	f.mean = g.grow(f.mean)
 	delay := g.delay(f.mean)
 	f.earliest = now.Add(min(g.start, delay))
@@ -234,6 +262,7 @@ func (r *retries[K]) failureOf(key K) *failure[K] {
 	return r.keys[key]
 }
 
+// forgetCall forgets the key's last failed call, but keeps its backoff.
 func (r *retries[K]) forgetCall(key K, f *failure[K]) {
 	if f.backend == nil {
 		return
@@ -247,6 +276,7 @@ func (r *retries[K]) forgetCall(key K, f *failure[K]) {
 	f.wokenAfterReconnect = false
 }
 
+// wakeLike wakes up to count keys whose calls failed in the same way as that of f.
 func (r *retries[K]) wakeLike(f *failure[K], count int) []wakeUp[K] {
 	if f.backend == nil {
 		return nil
@@ -262,14 +292,18 @@ func (r *retries[K]) wakeFirst(sleepers *fifo[K], count int) (wakeUps []wakeUp[K
 		if !ok {
 			break
 		}
+
 		f := r.keys[key]
+
 		f.phase = woken
 		hasReconnected := f.connection != r.connection
-		if hasReconnected && !f.cause.connectionLost { // The shortest delay was meant for a process that is gone.
+		// The minimum delay was meant to spare a driver process that is gone now.
+		if hasReconnected && !f.cause.connectionLost {
 			f.wokenAfterReconnect = true
 			f.earliest = now
 		}
-		if f.due.After(now) { // Otherwise the key is already in the queue, and would be processed twice.
+		// If its delay has ended, the key is already in the queue, and would be processed twice.
+		if f.due.After(now) {
 			wakeUps = append(wakeUps, wakeUp[K]{key, f.earliest})
 		}
 	}
@@ -284,6 +318,7 @@ func (f *failure[K]) peers() *fifo[K] {
 	return f.backend.sleepers[f.cause]
 }
 
+// activate removes the key from the sleepers, so that it can't be woken.
 func (f *failure[K]) activate(key K) {
 	if f.phase == sleeping {
 		f.peers().remove(key)

@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// stopKey is the key of the stop context in the context of Process.
+// stopKey is the context key under which the context of Process carries the loop's stop context,
+// which ends when a graceful shutdown begins.
 type stopKey struct{}
 
 func withStop(work, stop context.Context) context.Context {
 	return context.WithValue(work, stopKey{}, stop)
 }
 
-// UntilStop returns a context derived from ctx that also ends, with the cause of the stop context, when grace has
-// passed after the stop of the loop. It is for work that a graceful shutdown should not wait for. ctx must be the
-// context of Process or derived from it, else only its own end counts. Call the function to release the resources of
-// the context.
+// UntilStop returns a context for work that a graceful shutdown shouldn't wait for. It is derived
+// from ctx, and also ends once grace has passed after the loop was stopped, with the cause of the
+// stop context. That requires ctx to be the context of Process, or derived from it. Call the
+// returned function to release the context's resources.
 func UntilStop(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	until, cancel := context.WithCancelCause(ctx)
 	end := func() { cancel(context.Canceled) }
@@ -25,6 +26,7 @@ func UntilStop(ctx context.Context, grace time.Duration) (context.Context, conte
 	if !ok {
 		return until, end
 	}
+
 	release := context.AfterFunc(stop, func() {
 		if grace > 0 {
 			select {
@@ -37,8 +39,8 @@ func UntilStop(ctx context.Context, grace time.Duration) (context.Context, conte
 	return until, func() { release(); end() }
 }
 
-// Drain returns a context with the values of stop that ends d after stop, so that work in flight can finish. Call the
-// function to release its resources.
+// Drain returns a context that has the values of stop but ends d later, so that work in flight can
+// finish. Call the returned function to release the context's resources.
 func Drain(stop context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	work, cancel := context.WithCancelCause(context.WithoutCancel(stop))
 	release := context.AfterFunc(stop, func() {
@@ -53,15 +55,17 @@ func Drain(stop context.Context, d time.Duration) (context.Context, context.Canc
 // leaveAfter is how long RunUntil waits for f after the end of its context.
 const leaveAfter = 200 * time.Millisecond
 
-// RunUntil runs f with ctx. It returns when f returns, or shortly after the end of ctx, even if f still runs. It is for
-// functions that need no graceful shutdown and may notice the end of ctx late: a reflector of client-go may sleep for
-// up to a minute after a failed watch.
+// RunUntil runs f with ctx, and restarts it after a panic. It returns when f returns, or shortly
+// after ctx ends, even if f is still running. It is for functions that need no graceful shutdown
+// and may be slow to notice the end of ctx. For example, a client-go reflector may sleep for up to
+// a minute after a failed watch.
 func RunUntil(ctx context.Context, f func(context.Context)) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		Restart(ctx, "background", f)
 	}()
+
 	select {
 	case <-ended:
 		return
@@ -73,7 +77,7 @@ func RunUntil(ctx context.Context, f func(context.Context)) {
 	}
 }
 
-// finishRetry is the interval in which Finish looks for tasks.
+// finishRetry is the interval at which Finish checks for tasks.
 const finishRetry = 500 * time.Millisecond
 
 // Task is one attempt to finish the work that Key identifies.
@@ -82,34 +86,38 @@ type Task struct {
 	Do  func()
 }
 
-// Finish runs the tasks that unfinished returns, repeatedly, while the process shuts down. It runs concurrently with
-// the workers, and returns when these have ended (worked is closed) and no tasks are left, or when work ends. Tasks
-// with different keys run concurrently.
-func Finish(work context.Context, worked <-chan struct{}, unfinished func() []Task) {
+// Finish repeatedly runs the tasks that unfinished returns, while the process shuts down. It runs
+// concurrently with the workers, and the caller closes workersDone when they have ended. Finish
+// returns once that has happened and no tasks are left, or when work ends. Tasks with different
+// keys run concurrently.
+func Finish(work context.Context, workersDone <-chan struct{}, unfinished func() []Task) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	var active sync.Map // keys of running tasks
+	var runningKeys sync.Map
+
 	for work.Err() == nil {
 		tasks := unfinished()
-		if len(tasks) == 0 && worked == nil {
-			running.Wait() // an ending task may add another one
+		if len(tasks) == 0 && workersDone == nil {
+			running.Wait() // A running task may still add another.
 			if tasks = unfinished(); len(tasks) == 0 {
 				return
 			}
 		}
+
 		for _, task := range tasks {
-			if _, running := active.LoadOrStore(task.Key, true); running {
+			if _, running := runningKeys.LoadOrStore(task.Key, true); running {
 				continue
 			}
 			running.Go(func() {
-				defer active.Delete(task.Key)
+				defer runningKeys.Delete(task.Key)
 				GuardFunc(work, "drain", task.Do)
 			})
 		}
+
 		select {
 		case <-work.Done():
-		case <-worked:
-			worked = nil
+		case <-workersDone:
+			workersDone = nil // This marks the workers as ended, and disables this case.
 		case <-time.After(finishRetry):
 		}
 	}

@@ -8,23 +8,30 @@ import (
 const (
 	// maxPause is the longest pause between two reads.
 	maxPause = 50 * time.Millisecond
-	// latencyWeight is about the number of recent requests in the average latency.
+	// latencyWeight is roughly how many recent requests make up the average latency.
 	latencyWeight = 8
 )
 
-// Batcher sets the pauses of the connections of one HTTP transport. The transport must use both Dial and Wrap. Safe for concurrent use.
+// Batcher decides when the connections of one HTTP transport pause between reads from the API
+// server. Pausing during a burst of watch events saves CPU time, because the process wakes up less
+// often. The transport must use both Dial and Wrap. A Batcher is safe for concurrent use.
 type Batcher struct {
-	mu       sync.Mutex
-	burst    burst
-	urgent   int           // calls of Suspend that have not resumed
-	resumed  time.Time     // when the last one did
-	inFlight int           // requests that wait for their response
-	waiting  chan struct{} // closed while inFlight is above zero
-	latency  time.Duration // moving average of requests
+	mu    sync.Mutex
+	burst burst
+	// suspensions counts the calls of Suspend that haven't been resumed yet.
+	suspensions int
+	// resumedAt is when the last suspension ended.
+	resumedAt time.Time
+	// inFlight counts the requests that are waiting for their responses.
+	inFlight int
+	// hasRequests is closed while inFlight is above zero.
+	hasRequests chan struct{}
+	// latency is the moving average of the time that a request takes.
+	latency time.Duration
 }
 
 // New returns a Batcher.
-func New() *Batcher { return &Batcher{waiting: make(chan struct{})} }
+func New() *Batcher { return &Batcher{hasRequests: make(chan struct{})} }
 
 // Observe must be called for each watch event, with the UID of its object.
 func (b *Batcher) Observe(uid string) {
@@ -33,25 +40,27 @@ func (b *Batcher) Observe(uid string) {
 	b.burst.observe(uid, time.Now())
 }
 
-// Suspend stops the pauses until shortly after resume is called, which must happen once. It is for requests that a user
-// waits for. Watches do not pause either, because the cause of the next such request may be on its way.
+// Suspend stops the pauses until shortly after resume is called, which must happen exactly once. It
+// is for requests that a user is waiting for. Watches don't pause either, because the event that
+// causes the next such request may be on its way.
 func (b *Batcher) Suspend() (resume func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.urgent++
+	b.suspensions++
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.urgent--
-		b.resumed = time.Now()
+		b.suspensions--
+		b.resumedAt = time.Now()
 	}
 }
 
+// batching reports whether reads should pause now.
 func (b *Batcher) batching() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
-	return b.burst.active(now) && b.urgent == 0 && now.Sub(b.resumed) >= maxPause
+	return b.burst.active(now) && b.suspensions == 0 && now.Sub(b.resumedAt) >= maxPause
 }
 
 // beginRequest counts a request as in flight until end is called. Further calls of end do nothing.
@@ -60,30 +69,33 @@ func (b *Batcher) beginRequest() (end func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.inFlight++; b.inFlight == 1 {
-		close(b.waiting)
+		close(b.hasRequests)
 	}
+
 	return sync.OnceFunc(func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.latency += (min(time.Since(start), 2*maxPause) - b.latency) / latencyWeight
 		if b.inFlight--; b.inFlight == 0 {
-			b.waiting = make(chan struct{})
+			b.hasRequests = make(chan struct{})
 		}
 	})
 }
 
-// pause blocks for maxPause. If a request is in flight or begins, it blocks for less than the average latency. So a caller that
-// sends one request after the other is hardly slowed down, however fast the API server is.
+// pause blocks for maxPause. If a request is in flight, or begins during the pause, it blocks for
+// less than the average latency instead. A caller that sends one request after another is therefore
+// hardly slowed down, however fast the API server is.
 func (b *Batcher) pause() {
 	start := time.Now()
 	b.mu.Lock()
-	waiting := b.waiting
+	hasRequests := b.hasRequests
 	short := min(b.latency*3/4, maxPause)
 	b.mu.Unlock()
+
 	timer := time.NewTimer(maxPause)
 	select {
 	case <-timer.C:
-	case <-waiting:
+	case <-hasRequests:
 		timer.Reset(short - time.Since(start))
 		<-timer.C
 	}

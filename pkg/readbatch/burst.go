@@ -6,17 +6,21 @@ import (
 )
 
 const (
-	// burstObjects is the number of watch events in a row, all for different objects, that start a burst. Claims that are processed one after
-	// the other start none, because each claim and PersistentVolume has several events in a row.
+	// burstObjects is how many consecutive watch events, all for different objects, start a burst.
+	// Claims that are processed one at a time don't start a burst, because each claim and each
+	// PersistentVolume has several consecutive events.
 	burstObjects = 8
 	// burstGap is the time without watch events that ends a burst.
 	burstGap = 250 * time.Millisecond
 )
 
-// burst detects that many objects change at the same time. The zero value has seen no event.
+// burst detects from watch events that many objects are changing at the same time. The zero value
+// is ready to use.
 type burst struct {
-	objects []string  // of the last events, all different
-	last    time.Time // of the last event
+	// objects holds the UIDs from the latest events, which are all different.
+	objects []string
+	// last is the time of the latest event.
+	last time.Time
 }
 
 // observe adds a watch event for an object.

@@ -9,16 +9,19 @@ import (
 // DialFunc opens a connection, as net.Dialer.DialContext does.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dial returns a function whose connections are read in batches. Their Read must not be called concurrently. It may notice Close and
-// deadlines up to 50 ms late.
+// Dial wraps dial, so that its connections pause between reads during a burst of watch events.
+// Their Read method must not be called concurrently, and may notice Close and deadlines up to 50 ms
+// late.
 func (b *Batcher) Dial(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
+
 		pause := func() {
-			// The Go runtime polls a socket also while nothing reads it, so each packet would still wake the process.
+			// The Go runtime polls a socket even while nothing reads from it, so without a higher
+			// low-water mark, each packet would still wake the process.
 			setLowWater(c, bufferBytes)
 			defer setLowWater(c, 1)
 			b.pause()

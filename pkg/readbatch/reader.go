@@ -22,21 +22,30 @@ const (
 // completes the next large batch within that time.
 const transferGap = 2 * maxPause
 
-// inBatches returns a buffered reader. During a burst, it calls pause each time it has read all that
-// source had, unless largeBatch bytes have arrived since the last pause.
+// inBatches returns a buffered reader. During a burst of watch events, it calls pause each time it
+// has read all the data that source had, unless largeBatch bytes have arrived since the last pause.
 func (b *Batcher) inBatches(source io.Reader, largeBatch int, pause func()) io.Reader {
-	return bufio.NewReaderSize(&pausingReader{source: source, batcher: b, largeBatch: largeBatch, pause: pause}, bufferBytes)
+	return bufio.NewReaderSize(&pausingReader{
+		source:     source,
+		batcher:    b,
+		largeBatch: largeBatch,
+		pause:      pause,
+	}, bufferBytes)
 }
 
+// pausingReader pauses before a read, so that data can accumulate in its source.
 type pausingReader struct {
 	source     io.Reader
 	batcher    *Batcher
 	largeBatch int
 	pause      func()
 
-	drained   bool      // the last read did not fill its buffer
-	batch     int       // bytes since the last pause or large batch
-	lastLarge time.Time // when the last large batch was complete
+	// drained reports that the last read didn't fill its buffer, so the source had no more data.
+	drained bool
+	// batchBytes counts the bytes since the last pause or the last large batch.
+	batchBytes int
+	// lastLarge is when the last large batch was complete.
+	lastLarge time.Time
 }
 
 // Read implements io.Reader.
@@ -44,14 +53,14 @@ func (r *pausingReader) Read(p []byte) (int, error) {
 	inLargeTransfer := time.Since(r.lastLarge) < transferGap
 	if r.drained && !inLargeTransfer && r.batcher.batching() {
 		r.pause()
-		r.batch = 0
+		r.batchBytes = 0
 	}
 
 	n, err := r.source.Read(p)
 	r.drained = n < len(p)
-	r.batch += n
-	if r.batch >= r.largeBatch {
-		r.batch = 0
+	r.batchBytes += n
+	if r.batchBytes >= r.largeBatch {
+		r.batchBytes = 0
 		r.lastLarge = time.Now()
 	}
 	return n, err

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Wrap returns a transport that reports its requests to b. A request is in flight until the body of its response is closed, a watch only
-// until it is established.
+// Wrap returns a transport that tells b which requests are in flight, so that b can shorten its
+// pauses between reads for them. A request is in flight until its response body is closed, but a
+// watch only until it is established.
 func (b *Batcher) Wrap(next http.RoundTripper) http.RoundTripper { return &transport{b, next} }
 
 type transport struct {
@@ -23,11 +24,13 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		end()
 		return nil, err
 	}
+
 	wrapped := &body{Reader: response.Body, closer: response.Body, end: end}
 	if r.Method == http.MethodGet && r.URL.Query().Get("watch") == "true" {
 		end()
-		// Requests shorten the pauses of the connection, so a watch that shares it with them needs its own. With HTTP/1, a short read of the
-		// body does not mean that no more data has arrived.
+		// Requests shorten the pauses of the connection, so a watch that shares the connection with
+		// them needs its own pauses. That works only with HTTP/2. With HTTP/1, a short read of the
+		// body doesn't mean that no more data has arrived.
 		if response.ProtoMajor == 2 {
 			wrapped.Reader = t.batcher.inBatches(response.Body, largeWatchBatch, func() { <-time.After(maxPause) })
 		}
@@ -39,7 +42,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
 func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// body is the body of a response.
+// body is a response body that ends its request when it is closed.
 type body struct {
 	io.Reader
 	closer io.Closer
