@@ -1,5 +1,4 @@
-// Package election elects one leader among the processes of a driver, and tells the leader how long
-// it may act.
+// Package election elects a leader among the processes of a driver, and tells it how long it may act.
 //
 // It uses the Lease in the same way as client-go's leaderelection package, so the two exclude each
 // other. That package can't provide the following guarantees:

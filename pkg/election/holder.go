@@ -25,10 +25,9 @@ type Holder struct {
 // NewHolder returns the Holder of this process, and tries to acquire the pod's process lock for the
 // driver. Call it once per driver. pod is the result of PodName, and podUID may be empty.
 //
-// At most one process in the pod holds the process lock, and the kernel releases the lock when that
+// At most one process in the pod holds the process lock, and the kernel releases it when that
 // process ends. All earlier holders of the lock are therefore dead, which Replaces relies on. If
-// the lock can't be acquired, NewHolder returns an error together with a valid Holder that replaces
-// no other.
+// the lock can't be acquired, NewHolder returns an error and a valid Holder that replaces no other.
 func NewHolder(driver, pod, podUID string) (Holder, error) {
 	h := Holder{pod: pod, random: randomHex()}
 	lock, err := acquireProcessLock("csi-provisioner-" + digest(driver, cmp.Or(podUID, pod)))

@@ -24,8 +24,7 @@ const (
 // Config configures a Leader. All fields are required unless they say otherwise.
 type Config struct {
 	// Leases should be a dedicated client without a rate limit, so that nothing delays a renewal.
-	// It must have no timeout, which would end the watch. The Leader sets a timeout for each
-	// request.
+	// It must have no timeout, which would end the watch. The Leader sets one for each request.
 	Leases coordinationv1client.LeasesGetter
 	// Lock is the name of the driver. The Lease is named LeaseName(Lock).
 	Lock string
@@ -36,13 +35,12 @@ type Config struct {
 	// Replaces reports whether the process with the given identity is dead, so that its Lease may
 	// be acquired before it expires. It is optional. See Holder.Replaces.
 	Replaces func(identity string) bool
-	// LeaseDuration is how long the Lease lasts after a renewal. It must exceed RenewDeadline.
+	// LeaseDuration is how long the Lease lasts after a renewal. As in client-go, the durations
+	// must satisfy LeaseDuration > RenewDeadline > RetryPeriod > 0.
 	LeaseDuration time.Duration
-	// RenewDeadline is how long after its last renewal the leader may still start new work. It must
-	// exceed RetryPeriod.
+	// RenewDeadline is how long after its last renewal the leader may still start new work.
 	RenewDeadline time.Duration
-	// RetryPeriod is the time between two renewals, and the basis for the pause after a failed attempt
-	// to acquire the Lease. It must be positive.
+	// RetryPeriod is the time between renewals, and the shortest pause before a standby polls again.
 	RetryPeriod time.Duration
 	// DrainTimeout is how long calls in flight may continue after the context of Run has ended. If
 	// it is zero, they are canceled immediately.
@@ -50,9 +48,8 @@ type Config struct {
 	// Labels and Annotations are optional, and are added to the Lease with each write.
 	Labels      map[string]string
 	Annotations map[string]string
-	// Gate is optional, and is called before each attempt to acquire the Lease. It blocks while
-	// this process must not become the leader, and returns an error only after its context has
-	// ended.
+	// Gate, if set, is called before each attempt to acquire the Lease. It blocks while this
+	// process must not become the leader, and returns an error only after its context has ended.
 	Gate func(context.Context) error
 	// Spread is for a Lease with hundreds of contenders. Each waits for a random time of up to
 	// Spread before it tries to acquire a free Lease, and doesn't try if another was faster. Zero
@@ -83,8 +80,7 @@ type Leader struct {
 	// ahead delivers the result of ReadAhead. It is nil if ReadAhead wasn't called, or once the
 	// first attempt has used the result.
 	ahead chan earlyRead
-	// answered is set once an attempt has acquired the Lease, or has found that another process was
-	// first.
+	// answered is set once an attempt has acquired the Lease, or has found that another was first.
 	answered atomic.Bool
 
 	// mu guards the following fields.
@@ -185,8 +181,7 @@ func (l *Leader) holds() error {
 	return nil
 }
 
-// Gate blocks until Holds returns nil. It returns an error only if ctx ends first. Call it before
-// starting new work.
+// Gate blocks until Holds returns nil, and fails only if ctx ends first. Call it before new work.
 func (l *Leader) Gate(ctx context.Context) error {
 	return l.await(ctx, func(error) bool { return false })
 }

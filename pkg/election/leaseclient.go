@@ -57,8 +57,7 @@ func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient 
 	}
 }
 
-// request sends one request for the Lease, with a timeout. It turns a panic of the client into an
-// error.
+// request sends one request for the Lease, with a timeout. A panic of the client becomes an error.
 func (c *leaseClient) request(ctx context.Context, verb string,
 	send func(context.Context, leaseAPI) (*coordinationv1.Lease, error),
 ) (lease *coordinationv1.Lease, err error) {
@@ -136,8 +135,8 @@ func (c *leaseClient) noteAnswer(verb string, err error) {
 	}
 }
 
-// refusal returns why the Lease can't be used, or nil if it can. A refused write counts only if
-// needsWrite is set.
+// refusal returns why the Lease can't be used, or nil. If some request has succeeded, only a
+// refused write counts, and only if needsWrite is set.
 func (c *leaseClient) refusal(needsWrite bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,8 +146,7 @@ func (c *leaseClient) refusal(needsWrite bool) error {
 	return c.refused
 }
 
-// reportFailure logs a failed request. Errors of the same kind are logged at most every 30 seconds.
-// err may be nil.
+// reportFailure logs err, which may be nil. Errors of one kind are logged at most every 30 seconds.
 func (c *leaseClient) reportFailure(logger klog.Logger, verb string, err error) {
 	lease := klog.KRef(c.cfg.Namespace, c.name)
 	switch {

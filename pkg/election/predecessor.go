@@ -11,8 +11,7 @@ import (
 )
 
 // ForeignHolderSince reports whether another program, such as external-provisioner after a
-// rollback, may have held the leader Lease between t and the time when this process acquired it.
-// Call it while leading.
+// rollback, may have held the leader Lease after t and before this process. Call it while leading.
 func (l *Leader) ForeignHolderSince(t time.Time) bool {
 	before := l.predecessors()
 	return before.foreign || t.Before(before.foreignUntil)
@@ -26,8 +25,7 @@ func (l *Leader) predecessors() predecessors {
 
 // predecessors is what a leader knows about earlier holders of its lease.
 type predecessors struct {
-	// foreign reports whether the last holder may have been another program. It doesn't depend on
-	// any clock.
+	// foreign reports whether the last holder may have been another program. It depends on no clock.
 	foreign bool
 	// foreignUntil is when this program last took over from another program, or zero if no such
 	// takeover is known. It is stored in the Lease, because the leader that took over may exit
@@ -44,8 +42,6 @@ func predecessorsOf(lease, lastHeld *coordinationv1.Lease, now time.Time) predec
 	return predecessors{foreignUntil: annotatedTime(lease, wellknown.AnnForeignUntil)}
 }
 
-// lastHolderIsForeign reports whether the current or most recent holder of the Lease may have been
-// another program.
 func lastHolderIsForeign(lease, lastHeld *coordinationv1.Lease) bool {
 	switch {
 	case lease == nil:
@@ -79,8 +75,7 @@ func annotateTime(lease *coordinationv1.Lease, key string, t time.Time) {
 	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, key, t.UTC().Format(metav1.RFC3339Micro))
 }
 
-// annotatedTime returns the time in the annotation, or zero if the Lease is nil or has no valid
-// time there.
+// annotatedTime returns the time in the annotation, or zero if there is no Lease or no valid time.
 func annotatedTime(lease *coordinationv1.Lease, key string) time.Time {
 	if lease == nil {
 		return time.Time{}

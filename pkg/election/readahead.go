@@ -15,8 +15,7 @@ type earlyRead struct {
 }
 
 // ReadAhead starts to read the leader Lease, so that Run's first attempt to acquire it only has to
-// write it. It doesn't block, and acquires nothing. It is optional, and may be called once before
-// Run.
+// write it. It doesn't block, and acquires nothing. It may be called once before Run, or not at all.
 func (l *Leader) ReadAhead(ctx context.Context) {
 	ahead := make(chan earlyRead, 1)
 	l.ahead = ahead
@@ -33,7 +32,6 @@ func (l *Leader) readToAcquire(ctx context.Context) (*coordinationv1.Lease, erro
 	if ahead := l.ahead; ahead != nil {
 		l.ahead = nil
 		read := <-ahead
-
 		// An old result would probably cause a conflict, which costs a retry period. Nor may the
 		// result replace a version that the watch has seen.
 		recent := time.Since(read.at) < l.cfg.RetryPeriod
@@ -44,8 +42,7 @@ func (l *Leader) readToAcquire(ctx context.Context) (*coordinationv1.Lease, erro
 	return l.client.get(ctx)
 }
 
-// contradicts reports whether the observed version differs from lease, which is nil if the Lease
-// didn't exist.
+// contradicts reports whether the observed version differs from lease, which may be nil.
 func (o observation) contradicts(lease *coordinationv1.Lease) bool {
 	if lease == nil {
 		return o.seen && o.version != ""

@@ -26,8 +26,7 @@ func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) (err er
 	}
 }
 
-// renewOnce renews the Lease one retry period after the last renewal was sent, and retries until
-// the Lease expires.
+// renewOnce renews the Lease one retry period after the last renewal was sent, retrying until expiry.
 //
 // A request may take the whole renew deadline, so a single request that is never answered could
 // cost the Lease. A second series of attempts therefore begins after half that time. Because of the
@@ -56,8 +55,7 @@ func (l *Leader) renewOnce(ctx context.Context, lease *coordinationv1.Lease) (*c
 	return first.lease, first.err
 }
 
-// renewAfter renews the Lease after a pause. It retries until ctx ends or another process holds the
-// Lease.
+// renewAfter renews the Lease after a pause. It retries until ctx ends or another process holds it.
 func (l *Leader) renewAfter(
 	ctx context.Context, pause time.Duration, lease *coordinationv1.Lease,
 ) (*coordinationv1.Lease, error) {
@@ -73,8 +71,7 @@ func (l *Leader) renewAfter(
 			return renewed, nil
 		}
 
-		// Retrying quickly saves the Lease even if the API server comes back only shortly before it
-		// expires.
+		// Quick retries save the Lease even if the API server comes back just before it expires.
 		pause = min(time.Second, l.cfg.RetryPeriod/5)
 		if !apierrors.IsConflict(err) && !apierrors.IsAlreadyExists(err) && !apierrors.IsNotFound(err) {
 			continue

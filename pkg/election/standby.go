@@ -54,8 +54,7 @@ func (o *leaseObserver) get() observation {
 	return o.observation
 }
 
-// change lets f modify the observation, and returns the result. If f returns true, change wakes the
-// goroutines that are waiting for a change.
+// change lets f modify the observation, and returns the result. If f returns true, it closes changed.
 func (o *leaseObserver) change(f func(*observation) bool) observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()

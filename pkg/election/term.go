@@ -221,7 +221,6 @@ func (l *Leader) release(ctx context.Context) {
 			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnLastHolder, l.cfg.Identity)
 			_, err = l.client.write(ctx, lease)
 		}
-
 		switch {
 		case err == nil:
 			logger.Info("Released the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name))

@@ -1,7 +1,6 @@
 // Package loop runs a reconcile function for the keys of a workqueue, with per-key backoff, panic
 // recovery and graceful shutdown. With Config.Flow and ObserveCall, it shares the workers fairly
-// among StorageClasses and namespaces, and retries failed keys early when their storage backend has
-// recovered.
+// among StorageClasses and namespaces, and retries failed keys early when their storage recovers.
 //
 // # The ordinary path
 //

@@ -12,8 +12,7 @@ const maxFailures = 5
 // Failures collects errors, for example in a loop over objects that continues after an error. The
 // zero value is ready to use. It isn't safe for concurrent use.
 type Failures struct {
-	kept []error
-	// omitted counts the errors that weren't kept.
+	kept    []error
 	omitted int
 }
 

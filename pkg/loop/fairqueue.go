@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// Flow says on whose behalf a key is processed, so that the workers can be shared fairly.
-// StorageClasses take turns. Within a class, first attempts go before retries, and namespaces take
-// turns.
+// Flow says on whose behalf a key is processed, so that workers are shared fairly. StorageClasses
+// take turns. Within a class, first attempts go before retries, and namespaces take turns.
 type Flow struct {
 	Class     string
 	Namespace string
@@ -27,9 +26,8 @@ type ticket[K comparable] struct {
 
 // fairQueue decides which key gets the next worker. It is the workqueue.Queue of a Loop.
 //
-// A workqueue's Get can wait only for a key, and not for a free worker or a paused class. So the
-// single goroutine that calls Get first waits in assign, and Pop then returns the key that assign
-// chose.
+// A workqueue's Get can wait only for a key, not for a free worker or a paused class. So the one
+// goroutine that calls Get first waits in assign, and Pop then returns the key that assign chose.
 type fairQueue[K comparable] struct {
 	workers int
 	flowOf  func(K) Flow
@@ -70,7 +68,6 @@ func newFairQueue[K comparable](workers int, flowOf func(K) Flow, retries *retri
 	return q
 }
 
-// byClass returns a line in which classes take turns, except while they are paused.
 func byClass[K comparable](paused func(class string) bool) line[*ticket[K]] {
 	return &roundRobin[string, *ticket[K]]{
 		groupOf: func(t *ticket[K]) string { return t.flow.Class },
@@ -79,7 +76,6 @@ func byClass[K comparable](paused func(class string) bool) line[*ticket[K]] {
 	}
 }
 
-// byAttempt returns the line for one class, in which first attempts overtake retries.
 func byAttempt[K comparable]() line[*ticket[K]] {
 	return &priority[*ticket[K]]{
 		isLow: func(t *ticket[K]) bool { return t.retry },
@@ -95,10 +91,9 @@ func byNamespace[K comparable]() line[*ticket[K]] {
 	}
 }
 
-// classPaused reports whether the class must leave the free workers to others, because it is
-// stalled, which means that its calls to the driver time out. All stalled classes together must
-// leave a tenth of the workers. With a limit for each class, two of them could take all workers.
-// The caller must hold mu.
+// classPaused reports whether the class must leave the free workers to others because it is stalled
+// (its calls to the driver time out). The stalled classes together must leave a tenth of the
+// workers, because two classes with separate limits could take them all. The caller must hold mu.
 func (q *fairQueue[K]) classPaused(class string) bool {
 	limit := max(1, q.workers-max(1, q.workers/10))
 	if q.busy < limit || !q.retries.stalled(class) {

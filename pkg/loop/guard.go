@@ -43,8 +43,7 @@ func (e *PanicError) Error() string { return fmt.Sprintf("panic in %s: %s", e.co
 
 // Guard calls f and returns its error. If f panics, Guard recovers, counts the panic, logs it with
 // its stack, and returns it as a *PanicError. f must therefore release its locks with defer.
-// component becomes a label of the metric, and must be a constant. Guard may be called
-// concurrently.
+// component is a label of the metric, and must be a constant. Guard may be called concurrently.
 func Guard(ctx context.Context, component string, f func() error) (err error) {
 	defer func() {
 		if value := recover(); value != nil {

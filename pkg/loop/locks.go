@@ -2,17 +2,16 @@ package loop
 
 import "sync"
 
-// Locks is a set of named locks that never block, so that a worker can requeue its key instead of
-// waiting. The zero value has no locked keys. Its methods may be called concurrently.
+// Locks is a set of named locks that never block, so that a worker can move on to other work
+// instead of waiting. The zero value has no locked keys. Its methods may be called concurrently.
 type Locks struct {
 	mu sync.Mutex
 	// held maps each locked key to the functions to call when it is unlocked.
 	held map[string][]func()
 }
 
-// Try locks all the keys, and returns a function that unlocks them. If one of the keys is already
-// locked, Try locks none and returns false. In that case, unlocked is called once that key is
-// unlocked.
+// Try locks all the keys, and returns a function that unlocks them. If one of them is already
+// locked, Try locks none, returns false, and calls unlocked later, when that key is released.
 func (l *Locks) Try(unlocked func(), keys ...string) (release func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -30,7 +29,6 @@ func (l *Locks) Try(unlocked func(), keys ...string) (release func(), ok bool) {
 	for _, key := range keys {
 		l.held[key] = nil
 	}
-
 	return func() {
 		for _, unlocked := range l.unlock(keys) {
 			unlocked()
@@ -38,8 +36,7 @@ func (l *Locks) Try(unlocked func(), keys ...string) (release func(), ok bool) {
 	}, true
 }
 
-// unlock unlocks the keys and returns the waiting functions, so that they can be called without
-// holding mu.
+// unlock returns the functions that were waiting for the keys, so that they are called without mu.
 func (l *Locks) unlock(keys []string) (waiting []func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -22,21 +22,18 @@ type Config[K comparable] struct {
 	// Name is required. It identifies the loop in logs, in the label "name" of the workqueue
 	// metrics, and in the metric of recovered panics.
 	Name string
-	// Workers is the number of keys that are processed concurrently. If it is zero, no keys are
-	// processed.
+	// Workers is the number of keys that are processed concurrently. With zero, none are processed.
 	Workers int
 	// Gate is optional. It is called before each key is processed, and may block to pause the loop.
 	// It gets the stop context of Run, and returns an error only if that context has ended.
 	Gate func(ctx context.Context) error
-	// RetryStart and RetryMax are the shortest and the longest delay of Requeue and RequeueBusy.
-	// Both are required.
+	// RetryStart and RetryMax are required, and bound the delays of Requeue and RequeueBusy.
 	RetryStart time.Duration
 	RetryMax   time.Duration
 	// BusyMax is optional, and lowers the longest delay of RequeueBusy below RetryMax.
 	BusyMax time.Duration
-	// Flow returns the class and namespace of a key each time the key is added. It must be quick,
-	// and must not take a lock that a caller of the Loop holds. If it is nil, all keys have the
-	// same flow.
+	// Flow returns a key's class and namespace each time the key is added. It must be quick, and must
+	// not take a lock that a caller of the Loop holds. If it is nil, all keys have the same flow.
 	Flow func(key K) Flow
 	// Waited is optional. For each key that goes on to call the driver, it receives how long the
 	// key waited for a worker and for Gate.
@@ -46,8 +43,7 @@ type Config[K comparable] struct {
 // Loop is a workqueue with its workers. Its methods may be called concurrently, also before Run.
 type Loop[K comparable] struct {
 	cfg Config[K]
-	// queue and busyQueue are the same queue with different rate limiters, for Requeue and
-	// RequeueBusy respectively.
+	// queue and busyQueue are the same queue, with the rate limiters of Requeue and RequeueBusy.
 	queue     workqueue.TypedRateLimitingInterface[K]
 	busyQueue workqueue.TypedRateLimitingInterface[K]
 	fair      *fairQueue[K]
@@ -206,8 +202,7 @@ func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], w
 	l.schedule(t.key, result)
 }
 
-// noteCall remembers a failed call. After a successful call, it wakes keys that may now succeed
-// too.
+// noteCall remembers a failed call. After a successful one, it wakes keys that may now succeed too.
 func (l *Loop[K]) noteCall(t *ticket[K], err error, mayProbe bool) {
 	if err != nil {
 		l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
@@ -262,8 +257,7 @@ type observerKey struct{}
 func ObserveCall(ctx context.Context, err error) { observeCall(ctx, err, false) }
 
 // ObserveTypicalCall is like ObserveCall, for a call whose result says something about its whole
-// class. When such a call succeeds for a new key, a key for which such a call has failed is retried
-// early.
+// class. When such a call succeeds for a new key, a key that failed with one is retried early.
 func ObserveTypicalCall(ctx context.Context, err error) { observeCall(ctx, err, true) }
 
 func observeCall(ctx context.Context, err error, mayProbe bool) {
@@ -298,8 +292,7 @@ func Requeue() Result { return Result{kind: requeue} }
 // backoff, but increases it only by half.
 func RequeueBusy() Result { return Result{kind: requeueBusy} }
 
-// RequeueAfter queues the key again after d, or immediately if d isn't positive. It doesn't change
-// the key's backoff.
+// RequeueAfter queues the key again after d, or at once if d ≤ 0. It doesn't change the key's backoff.
 func RequeueAfter(d time.Duration) Result { return Result{kind: requeueAfter, delay: d} }
 
 // Wait leaves it to other code to add the key again. It doesn't change the key's backoff.

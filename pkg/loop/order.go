@@ -107,8 +107,7 @@ func (r *roundRobin[G, T]) dropIfEmpty(group G) {
 	}
 }
 
-// maxOvertakes is how many high-priority items may go before a waiting low-priority item. The limit
-// prevents starvation.
+// maxOvertakes is how many items may overtake a low-priority item in a row, so that it doesn't starve.
 const maxOvertakes = 9
 
 // priority is a line in which some items overtake the others.
@@ -117,8 +116,7 @@ type priority[T comparable] struct {
 	high  line[T]
 	low   line[T]
 
-	// overtakes counts the consecutive high-priority items that left while a low-priority item was
-	// waiting.
+	// overtakes counts the consecutive items that left ahead of a waiting low-priority item.
 	overtakes int
 }
 
@@ -132,7 +130,6 @@ func (p *priority[T]) pop() (T, bool) {
 	if p.overtakes >= maxOvertakes {
 		first, second = second, first
 	}
-
 	item, ok := first.pop()
 	if !ok {
 		item, ok = second.pop()

@@ -7,8 +7,8 @@ import (
 )
 
 // When a new key's first call to the driver succeeds, the storage system may have been repaired. To
-// find out, one failing key of the same StorageClass is woken, which means that it is retried before
-// its backoff ends. That retry is called a probe, and is unrelated to CSI's Probe call.
+// find out, one failing key of its StorageClass for each cause of failure may be woken (retried
+// before its backoff ends). That retry is called a probe, and is unrelated to CSI's Probe call.
 
 // minProbeGain is how much earlier than the key's regular retry a probe must be to be worth a call.
 const minProbeGain = 30 * time.Second
@@ -26,8 +26,8 @@ const (
 	probeSpent
 )
 
-// offerProbe makes the key available as a probe. It is called after callFailed. Only a new failure,
-// either of this key or with this cause, makes the class want another probe.
+// offerProbe is called after callFailed, and makes the key available as a probe if it qualifies.
+// Only the key's first offer, or a new cause of failure, makes the class want another probe.
 func (r *retries[K]) offerProbe(key K) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -102,8 +102,7 @@ func (f *failure[K]) isWorthProbing(now time.Time) bool {
 	return f.probe == probeAvailable && gain > minProbeGain
 }
 
-// wokenAfterProbe reports whether the key was woken, and its class has had a probe since the key's
-// last call.
+// wokenAfterProbe reports whether the key was woken, and its class was probed since its last call.
 func (r *retries[K]) wokenAfterProbe(key K) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -37,8 +37,7 @@ func causeOf(err error) cause {
 }
 
 // retries remembers the keys that have failed, and decides when they are retried: after their
-// backoff, or earlier if another key shows that the cause is gone. Its methods may be called
-// concurrently.
+// backoff, or earlier if another key shows that the cause is gone. It is safe for concurrent use.
 type retries[K comparable] struct {
 	mu   sync.Mutex
 	keys map[K]*failure[K]
@@ -61,8 +60,7 @@ type failure[K comparable] struct {
 	// wasWoken reports whether the key was woken for its latest pass, which is one call of Process.
 	wasWoken bool
 
-	// backend, cause and connection describe the key's last call. backend is nil unless that call
-	// failed.
+	// backend, cause and connection describe the key's last call. backend is nil unless it failed.
 	backend    *backend[K]
 	cause      cause
 	connection int
@@ -99,8 +97,7 @@ type backend[K comparable] struct {
 	sleepers map[cause]*fifo[K]
 	// wantsProbe is true for a cause from a new failure until the next probe.
 	wantsProbe map[cause]bool
-	// probes counts the probes of this class.
-	probes int
+	probes     int
 }
 
 // wakeUp is a key to queue, and when.
@@ -139,7 +136,6 @@ func (r *retries[K]) begin(key K) (wasWoken bool) {
 	return f.wasWoken
 }
 
-// callFailed remembers that the key's call to the driver has failed.
 func (r *retries[K]) callFailed(key K, class string, why cause) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -294,13 +290,11 @@ func (r *retries[K]) wakeFirst(sleepers *fifo[K], count int) (wakeUps []wakeUp[K
 		}
 
 		f := r.keys[key]
-
 		f.phase = woken
 		hasReconnected := f.connection != r.connection
-		// The minimum delay was meant to spare a driver process that is gone now.
 		if hasReconnected && !f.cause.connectionLost {
 			f.wokenAfterReconnect = true
-			f.earliest = now
+			f.earliest = now // The minimum delay was meant for a driver process that is gone.
 		}
 		// If its delay has ended, the key is already in the queue, and would be processed twice.
 		if f.due.After(now) {

@@ -86,10 +86,9 @@ type Task struct {
 	Do  func()
 }
 
-// Finish repeatedly runs the tasks that unfinished returns, while the process shuts down. It runs
-// concurrently with the workers, and the caller closes workersDone when they have ended. Finish
-// returns once that has happened and no tasks are left, or when work ends. Tasks with different
-// keys run concurrently.
+// Finish repeatedly runs the tasks that unfinished returns, while the process shuts down and the
+// workers may still be running. It returns once workersDone is closed and no tasks are left, or
+// when work ends. Tasks with different keys run concurrently.
 func Finish(work context.Context, workersDone <-chan struct{}, unfinished func() []Task) {
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -19,9 +19,8 @@ const (
 	unattendedAfter = 15 * time.Minute
 )
 
-// leaseState says what this process may do with an operation Lease that it didn't write. Such a
-// Lease can hold a record of an unfinished CreateVolume operation, whose request can be replayed
-// (sent again).
+// leaseState says what this process may do with a Lease that it didn't write. The Lease can hold
+// the record of an unfinished CreateVolume operation, whose request is then replayed (sent again).
 type leaseState int
 
 const (
@@ -82,8 +81,8 @@ func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
 }
 
 // takeOver returns op with what its Lease shows about the previous holder: whether the record was
-// unattended, whether the holder ran in another pod, and when its call may have been cut off, which
-// means that it ended before the driver responded.
+// unattended, whether the holder ran in another pod, and when its call may have been cut off (ended
+// without a response).
 func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Time) Operation {
 	var written time.Time
 	if lease.Spec.RenewTime != nil {
@@ -98,7 +97,7 @@ func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Ti
 	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
 	switch {
 	case last.CutOff:
-		// A call was cut off at an unknown time, so assume the latest possible one.
+		// A call was cut off, or its result wasn't saved. The time is unknown, so assume the latest.
 	case holderOf(lease) == "" && last.LeftBy != "":
 		// The holder shut down gracefully, when none of its calls was running.
 		op.Takeover.CutOffAt = time.Time{}
@@ -132,8 +131,7 @@ func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation
 	return op, nil
 }
 
-// mayTakeOver reports whether no other process holds the Lease, or its holder has stopped renewing
-// it.
+// mayTakeOver reports whether the Lease has no other holder, or one that has stopped renewing it.
 //
 // A leader doesn't have to wait, because the calls of its predecessor ended before the leader Lease
 // became free. Other processes wait until the Lease expires, either by its renewTime plus a margin
@@ -146,7 +144,7 @@ func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, firstSeen time.Ti
 		return true
 	}
 	if lease.Spec.LeaseDurationSeconds == nil || lease.Spec.RenewTime == nil {
-		return true // This program always sets both fields.
+		return true // This program didn't write the Lease, because it sets both fields.
 	}
 
 	duration := time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second

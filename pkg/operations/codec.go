@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	// maxTopologyBytes is the JSON length above which a topology requirement is reduced to one
-	// term.
+	// maxTopologyBytes is the JSON length above which a topology requirement is reduced.
 	maxTopologyBytes = 8 << 10
 	// compressAbove is the length of the JSON of a request above which it is compressed. etcd stores the
 	// whole record again at each renewal, and a topology requirement is most of it.
@@ -40,9 +39,8 @@ var (
 	errTooLarge = errors.New("the operation is too large for an annotation")
 	// errLongRequest means that a compressed request expands to more than the limit.
 	errLongRequest = errors.New("the request is too long")
-	// ErrOtherLease means that the operation was written to a Lease with another UID, so this Lease
-	// is a copy, for example from a backup. The operation may have ended long ago, or belong to
-	// another cluster.
+	// ErrOtherLease means that the Lease is a copy, for example from a backup, because its operation
+	// names another UID. The operation may have ended long ago, or belong to another cluster.
 	ErrOtherLease = errors.New("the operation was written into a Lease with another UID")
 )
 
@@ -74,9 +72,8 @@ type secretRefs struct {
 }
 
 // Encode returns the operation as JSON for the Lease with the given UID. The same operation always
-// results in the same text. A long topology requirement is reduced to its first term. Encode
-// returns an error if the operation is too large for an annotation, or if the request isn't valid
-// UTF-8.
+// results in the same text. A long topology requirement is reduced to one term. Encode fails if the
+// operation is too large for an annotation, or if the request isn't valid UTF-8.
 func Encode(op Operation, lease types.UID) (string, error) {
 	requirement := op.Request.GetAccessibilityRequirements()
 	if isLong(requirement) {
@@ -144,8 +141,7 @@ func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
 	return &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
-// Decode is the reverse of Encode. It returns ErrOtherLease if the text was written for a Lease
-// with another UID.
+// Decode is the reverse of Encode. It returns ErrOtherLease if the text names another Lease UID.
 func Decode(text string, lease types.UID) (Operation, error) {
 	return Reader{}.decode(text, lease)
 }
@@ -298,8 +294,7 @@ func unmarshalRequest(text []byte) (*csi.CreateVolumeRequest, error) {
 	return req, nil
 }
 
-// unmarshalStrict returns an error for unknown fields, because dropping them would change the
-// operation.
+// unmarshalStrict rejects unknown fields, because dropping them would change the operation.
 func unmarshalStrict(text []byte, into *wire) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()

@@ -52,8 +52,7 @@ func statusOf(op *Operation) operationStatus {
 	return operationStatus{Claim: op.Claim.UID, ClassDigest: op.ClassDigest, Progress: op.Progress}
 }
 
-// readStatus returns the status of the claim's operation, and whether the Lease has one. If it
-// doesn't, the result is a default status.
+// readStatus returns the status of the claim's operation, or a default and false if there is none.
 func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, bool) {
 	var found operationStatus
 	text, annotated := lease.Annotations[wellknown.AnnOperationStatus]
@@ -64,8 +63,7 @@ func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, 
 
 	return operationStatus{Claim: claim, Progress: provisioning.Progress{
 		RequestedAt: Record{Lease: lease}.Since(),
-		// An unreadable status may have said that the operation is unattended, which forbids
-		// deleting its volume.
+		// An unreadable status may have set Unattended, which forbids deleting the volume.
 		Unattended: annotated && err != nil,
 	}}, false
 }
@@ -128,8 +126,7 @@ func (r Reader) operationIn(lease *coordinationv1.Lease) (Operation, error) {
 	return r.decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
 }
 
-// withPlaceholder returns the JSON of the operation in the Lease, with placeholderUID in place of
-// the Lease's UID.
+// withPlaceholder returns the JSON of the Lease's operation, with placeholderUID as the Lease's UID.
 func withPlaceholder(lease *coordinationv1.Lease) string {
 	text := lease.Annotations[wellknown.AnnOperation]
 	if uid := recordedUID(lease); uid != "" {

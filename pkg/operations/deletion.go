@@ -12,7 +12,7 @@ import (
 )
 
 // A volume shouldn't be deleted while a Lease still has a record of its CreateVolume operation,
-// because a later process would send the recorded request again and recreate the volume.
+// because a later process could send the recorded request again and recreate the volume.
 
 // errNotCleared means that a Lease still has the record of a volume.
 var errNotCleared = errors.New("a Lease still has the CreateVolume operation of the volume")
@@ -82,10 +82,9 @@ func (s *Store) forgetDeletions() {
 // deletionDeadline starts to clear the records of the volume, and returns until when its deletion
 // must wait. The caller must hold mu.
 //
-// If the volume were deleted first and the process then died, the next process would recreate it
-// from the record. That loses no data, so the wait for a Lease that can't be cleared is limited,
-// unlike in Retain. While this process still has the operation, each call extends the deadline,
-// because the operation's own retry would recreate the volume.
+// A volume that is recreated after a crash loses no data, so the wait for a Lease that can't be
+// cleared is limited, unlike in Retain. While this process still has the operation, the deadline
+// keeps moving, because the operation's own retry would recreate the volume.
 func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
 	switch e := s.entries[claim]; {
@@ -112,8 +111,7 @@ func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time
 	return deadline
 }
 
-// wakeDeletion notifies the listener if a deletion is waiting for the claim's operation. The caller
-// must hold mu.
+// wakeDeletion notifies the listener if a deletion is waiting for the claim. The caller must hold mu.
 func (s *Store) wakeDeletion(claim types.UID) {
 	if s.waitingDeletions[claim] != nil {
 		s.notify(claim)

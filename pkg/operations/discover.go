@@ -16,8 +16,7 @@ import (
 )
 
 // discovery is the state of the searches for Leases in which other processes have recorded
-// CreateVolume operations. This process adopts an operation whose process has ended, and finishes
-// it.
+// CreateVolume operations. If such a process has ended, this one adopts and finishes its operations.
 type discovery struct {
 	// done reports whether a search has succeeded.
 	done bool
@@ -212,9 +211,8 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 			s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Reported(lease, err) })
 		}
 	case leaseHeld, leaseAbandoned:
-		// The record of a volume that already has a PersistentVolume can be cleared. But what a
-		// predecessor has left goes to the listener even then, because it may have to delay a
-		// deletion.
+		// The record of a volume that has a PersistentVolume can be cleared. But a predecessor's
+		// record goes to the listener even then, because it may have to delay a deletion.
 		inherited := other.state == leaseAbandoned && !s.discovery.done
 		if other.op != nil && !inherited && !s.discovery.saved[other.op.VolumeName].IsZero() {
 			s.reclaim(slot)

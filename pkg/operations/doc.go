@@ -26,8 +26,7 @@
 //
 // # The records of other processes
 //
-//   - discover.go searches for them and adopts them, and classify.go decides which may be taken
-//     over.
+//   - discover.go searches for them and adopts them, and classify.go decides which to take over.
 //   - list.go and records.go read them. The kubectl plugin uses that code too.
 //   - sweep.go deletes the Leases of nodes that no longer exist.
 //

@@ -20,19 +20,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Record is a Lease in which a sidecar has stored a CreateVolume operation, so that another process
-// can finish it.
+// Record is a Lease that stores a CreateVolume operation, so that another process can finish it.
 type Record struct {
 	Lease *coordinationv1.Lease
-	// Operation is nil if the stored operation can't be replayed (sent to the driver again).
+	// Operation is nil if the stored operation can't be replayed (sent again). Err then says why.
 	Operation *Operation
-	// Err says why Operation is nil.
-	Err error
+	Err       error
 	// Forgotten reports that an administrator has ended the operation, and that the holder of the
 	// Lease hasn't noticed yet.
 	Forgotten bool
-	// RequestOmitted reports that Operation has no Request, because the request exceeds
-	// Reader.MaxRequestBytes.
+	// RequestOmitted reports that Operation.Request is nil because of Reader.MaxRequestBytes.
 	RequestOmitted bool
 }
 
@@ -53,8 +50,7 @@ func (r Record) EndsAt() time.Time {
 	return r.Operation.Progress.EndsAt
 }
 
-// Finished reports whether the record says that its operation has finished. Such a record is never
-// replayed.
+// Finished reports whether the record is marked as finished, in which case it is never replayed.
 func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
 
 // Held reports whether a process holds the Lease and still renews it.
@@ -70,8 +66,7 @@ func (r Record) RenewedWithin() time.Duration {
 	return max(renewEvery, declared-renewalGrace)
 }
 
-// Reader reads records without changing them. The zero value can read every record that a sidecar
-// can store.
+// Reader reads records without changing them. The zero value can read all that a sidecar can store.
 type Reader struct {
 	// MaxRequestBytes, if set, limits the JSON to which a compressed request may expand. An operation
 	// with a longer request has no Request. This is for a caller who reads Leases that anybody may have
@@ -130,11 +125,8 @@ func (r Reader) ListByLabel(
 		x := a.Lease
 		y := b.Lease
 		// Comparing the lengths first sorts Lease number 9 before number 10.
-		return cmp.Or(
-			cmp.Compare(x.Namespace, y.Namespace),
-			cmp.Compare(len(x.Name), len(y.Name)),
-			cmp.Compare(x.Name, y.Name),
-		)
+		return cmp.Or(cmp.Compare(x.Namespace, y.Namespace),
+			cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name))
 	})
 	return records, nil
 }
@@ -245,15 +237,12 @@ func getLeases(
 	return found, nil
 }
 
-// getSome reads count Leases concurrently, starting with the number first. The result has nil for
-// each Lease that doesn't exist.
+// getSome reads count Leases concurrently, starting with the number first. Missing ones are nil.
 func getSome(
 	ctx context.Context, client coordinationclient.LeaseInterface, n names, first, count int,
 ) ([]*coordinationv1.Lease, error) {
 	leases := make([]*coordinationv1.Lease, count)
-
-	// A failure doesn't cancel the other requests, because client-go logs an error for each
-	// canceled request.
+	// A failure cancels nothing, because client-go logs an error for each canceled request.
 	var group errgroup.Group
 	for i := range leases {
 		group.Go(func() error {

@@ -9,8 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// Register registers the Store's metrics, which show whether CreateVolume operations are being
-// recorded in Leases, and how many there are.
+// Register registers the metrics that show whether CreateVolume operations are recorded in Leases.
 func (s *Store) Register(to prometheus.Registerer) error {
 	gauge := func(name, help string, value func() int) error {
 		opts := prometheus.GaugeOpts{Subsystem: "controller", Name: name, Help: help}
@@ -23,26 +22,18 @@ func (s *Store) Register(to prometheus.Registerer) error {
 
 	return errors.Join(
 		to.Register(s.unprotected),
-		gauge("operation_leases_enabled",
-			"1 if operations are recorded in Leases, 0 if that is disabled or fails.",
+		gauge("operation_leases_enabled", "1 if operations are recorded in Leases, 0 if that is disabled or fails.",
 			func() int {
 				if s.cfg.ReadOnly || s.health() != nil {
 					return 0
 				}
 				return 1
 			}),
-		gauge("operations_in_flight",
-			"CreateVolume operations with a Lease.",
-			func() int {
-				return count(s.entries, (*entry).isInLease)
-			}),
-		gauge("operations_waiting",
-			"CreateVolume operations waiting for a Lease.",
-			func() int {
-				return count(s.entries, func(e *entry) bool { return e.state == Waiting })
-			}),
-		gauge("operations_reported",
-			"Leases with an operation that no process holds and that cannot be replayed.",
+		gauge("operations_in_flight", "CreateVolume operations with a Lease.",
+			func() int { return count(s.entries, (*entry).isInLease) }),
+		gauge("operations_waiting", "CreateVolume operations waiting for a Lease.",
+			func() int { return count(s.entries, func(e *entry) bool { return e.state == Waiting }) }),
+		gauge("operations_reported", "Leases with an operation that no process holds and that cannot be replayed.",
 			func() int {
 				return count(s.slots, func(slot *slot) bool {
 					return slot.foreign != nil && slot.foreign.state == leaseUnreadable
@@ -74,8 +65,7 @@ func newUnprotected() *prometheus.CounterVec {
 	return unprotected
 }
 
-// unprotectedReason returns the label "reason" for the error that kept an operation from being
-// recorded.
+// unprotectedReason returns the label "reason" for an error that prevented a record.
 func unprotectedReason(cause error) string {
 	switch {
 	case errors.Is(cause, errTooLarge), apierrors.IsRequestEntityTooLargeError(cause):

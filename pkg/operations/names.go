@@ -53,7 +53,7 @@ func (n names) slotNumber(name string) (int, bool) {
 	return number, err == nil && number >= 0 && n.leaseName(number) == name
 }
 
-// labels returns the labels that identify the Leases of this driver and node.
+// labels returns the labels that identify the Leases of this driver and of its node, if any.
 func (n names) labels() map[string]string {
 	driver := n.driver
 	if len(validation.IsValidLabelValue(driver)) > 0 {
@@ -68,8 +68,7 @@ func (n names) labels() map[string]string {
 
 func (n names) selector() string { return labels.SelectorFromSet(n.labels()).String() }
 
-// owns reports whether the Lease has the labels of this driver and, with --node-deployment, of this
-// node.
+// owns reports whether the Lease has the labels of this driver and node.
 func (n names) owns(lease *coordinationv1.Lease) bool {
 	for key, value := range n.labels() {
 		if lease.Labels[key] != value {

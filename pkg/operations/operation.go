@@ -24,8 +24,7 @@ type Object struct {
 	UID       types.UID `json:"uid"`
 }
 
-// Source identifies the data source of the volume. The zero value means that the volume starts out
-// empty.
+// Source identifies the data source of the volume. The zero value stands for an empty volume.
 type Source struct {
 	Group     string    `json:"group,omitempty"`
 	Kind      string    `json:"kind"`
@@ -56,17 +55,14 @@ type PersistentVolume struct {
 	Annotations   map[string]string                     `json:"annotations,omitempty"`
 }
 
-// Operation is what another process needs to repeat a CreateVolume request and to save the
-// PersistentVolume, even if the claim and its class have been changed or deleted. It contains no
-// secret values.
+// Operation is what another process needs to repeat a CreateVolume request and save the
+// PersistentVolume, even if the claim or its class is changed or deleted. It has no secret values.
 type Operation struct {
 	// Driver is the name of the CSI driver.
 	Driver string `json:"driver"`
 	// Node is the node on which the sidecar runs with --node-deployment. Otherwise it is empty.
-	Node string `json:"node,omitempty"`
-	// Claim is the PersistentVolumeClaim.
+	Node  string `json:"node,omitempty"`
 	Claim Object `json:"claim"`
-	// Class is the claim's StorageClass.
 	Class Object `json:"class"`
 	// VolumeName is the name in the request and the name of the PersistentVolume.
 	VolumeName string `json:"volumeName"`
@@ -89,8 +85,7 @@ type Operation struct {
 	ClassDigest string `json:"-"`
 	// Progress is what has happened to the operation so far. It is stored in the same annotation.
 	Progress provisioning.Progress `json:"-"`
-	// Takeover describes how this process took the operation over from another. It is set in the
-	// operations that are passed to Listener.Recovered.
+	// Takeover describes the previous holder. It is set in the argument of Listener.Recovered.
 	Takeover provisioning.Takeover `json:"-"`
 }
 
@@ -135,8 +130,7 @@ func Of(plan *provisioning.Plan) Operation {
 	return op
 }
 
-// Plan is the reverse of Of. The plan's claim and class have only the fields that an operation
-// stores.
+// Plan is the reverse of Of. Its claim and class have only the fields that an operation stores.
 func (op Operation) Plan() *provisioning.Plan {
 	pv := op.PersistentVolume
 	claim := &corev1.PersistentVolumeClaim{

@@ -32,9 +32,8 @@ var (
 	errNoAnswer = fmt.Errorf("the Lease was not written within %s", recordWait)
 )
 
-// outage is a series of failed requests of one kind, such as the creation of Leases. All claims
-// share it, so that they wait only once and not each in turn. The zero value means that the last
-// request succeeded.
+// outage is a series of failed requests of one kind, such as creating Leases. All claims share it,
+// so that they don't each wait in turn. The zero value means that the last request succeeded.
 type outage struct {
 	// err is the error of the latest request.
 	err error
@@ -45,8 +44,7 @@ type outage struct {
 	// failures counts the steps of the backoff, which ends at retryAt.
 	failures int
 	retryAt  time.Time
-	// paused reports that the retries are paused. The outage must not expire then, although no new
-	// failures occur.
+	// paused reports that the retries are paused, so the outage must not expire for lack of failures.
 	paused bool
 }
 
@@ -101,8 +99,8 @@ func (o *outage) outlasts(wait time.Duration, now time.Time) bool {
 // failsOpen reports whether CreateVolume calls go ahead without waiting for these requests.
 func (o *outage) failsOpen(now time.Time) bool { return o.outlasts(recordWait, now) }
 
-// lacksPermission reports whether RBAC denied a request for Leases. Only the message distinguishes that
-// from other causes of a 403. The Store fails open for all of them.
+// lacksPermission reports whether RBAC denied a request for Leases. Only the message distinguishes
+// that from other causes of a 403. The Store continues without a Lease after any of them.
 func lacksPermission(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), ` resource "leases" in API group `)
 }

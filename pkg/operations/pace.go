@@ -23,16 +23,14 @@ const (
 // The limit is applied here and not in the transport, so that a write isn't sent if it has become
 // unnecessary while it waited.
 type pace struct {
-	// alwaysLimited is Config.SharesElectionPriority. If it is false, the limit applies only while
-	// records are late.
+	// alwaysLimited makes the limit apply even while records aren't late.
 	alwaysLimited bool
 
 	// limit is how many requests may run at once. It adapts to the API server's latency.
 	limit   int
 	running int
 	// shrunkAt is when a slow response last halved the limit.
-	shrunkAt time.Time
-	// answeredAt is when the latest request ended.
+	shrunkAt   time.Time
 	answeredAt time.Time
 	// waiting holds the slots (Leases) whose requests are waiting for their turn, oldest first.
 	waiting []*slot
@@ -41,8 +39,7 @@ type pace struct {
 	// to zero when records are on time again.
 	lateAt time.Time
 	// probe is the slot whose write was slow. While it has no operation, its Lease is rewritten
-	// periodically, so that the Store notices the API server's recovery without making a claim
-	// wait.
+	// periodically, to notice the API server's recovery without making a claim wait.
 	probe *slot
 }
 
@@ -60,7 +57,6 @@ func (p *pace) hasRoom(now time.Time) bool {
 	return p.running < max(p.limit, fewRequests) || !p.alwaysLimited && !p.isLate(now)
 }
 
-// started counts a request as running.
 func (p *pace) started(now time.Time) {
 	if p.running == 0 && now.Sub(p.answeredAt) > recordWait {
 		p.limit = fewRequests // Old responses say nothing about the API server's current load.

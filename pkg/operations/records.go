@@ -7,8 +7,7 @@ import (
 )
 
 // RecordsOf returns the CreateVolume operations that are recorded in the given Leases, in the same
-// order, and skips all other Leases. It is like ListByLabel, for a caller that has already read the
-// Leases.
+// order. It is like ListByLabel, for a caller that has already read the Leases.
 func (r Reader) RecordsOf(leases []*coordinationv1.Lease) []Record {
 	var records []Record
 	for _, lease := range leases {

@@ -31,8 +31,7 @@ func (s *Store) takeTurn(e *entry, now time.Time) time.Duration {
 		return renewEvery
 	}
 
-	// Operations that have ended leave their turns unused, so the wait is limited to one round of
-	// the remaining records.
+	// Ended operations leave their turns unused, so wait at most one round of the remaining records.
 	round := time.Duration(min(len(s.entries), len(s.slots), maxLeases)) * renewalSpacing
 	untilTurn := s.lastTurn.Add(renewalSpacing).Sub(now)
 	wait := max(renewEvery, min(untilTurn, round))
@@ -53,9 +52,8 @@ func (e *entry) needsConfirmation(now time.Time) bool {
 	return e.renewAfter > renewEvery && now.Sub(e.confirmedAt) >= renewEvery
 }
 
-// Confirm brings the result of Stopped up to date, so that it is at most 30 seconds old. If the
-// record's renewal is slowed, Confirm reads the Lease, and waits for the response as long as
-// Rewrite would.
+// Confirm makes the result of Stopped at most 30 seconds old. If the record's renewal is slowed,
+// that takes a read of the Lease, for which Confirm waits as long as Rewrite would.
 func (s *Store) Confirm(ctx context.Context, claim types.UID) {
 	s.mu.Lock()
 	e := s.entries[claim]

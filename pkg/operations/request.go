@@ -19,15 +19,13 @@ import (
 // requestTimeout is the timeout of one request.
 const requestTimeout = 10 * time.Second
 
-// request is an API request for one of the Leases that record CreateVolume operations. It has a
-// copy of what it needs from the slot (the Store's state for that Lease), because it is sent
-// without holding Store.mu.
+// request is an API request for a Lease that records CreateVolume operations. It is sent without
+// Store.mu, so it has a copy of what it needs from the slot (the Store's state for that Lease).
 type request struct {
 	verb  verb
 	slot  *slot
 	lease *coordinationv1.Lease
-	// entry is the operation that a create or an update writes. It is nil if the request clears the
-	// Lease, or doesn't write it.
+	// entry is the operation that the request writes, or nil if it writes none.
 	entry *entry
 	// subject and content are those of entry when the request started.
 	subject subject
@@ -101,8 +99,7 @@ func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error
 	if r.verb == createLease {
 		return s.cfg.Leases.Create(ctx, lease, metav1.CreateOptions{})
 	}
-	// A single empty entry clears the managed fields, so that the API server doesn't compute them
-	// for each write:
+	// One empty entry clears the managed fields, which the API server would compute for each write:
 	// https://kubernetes.io/docs/reference/using-api/server-side-apply/#clearing-managedfields
 	lease.ManagedFields = []metav1.ManagedFieldsEntry{{}}
 	return s.cfg.Leases.Update(ctx, lease, metav1.UpdateOptions{})
@@ -149,7 +146,6 @@ func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Leas
 	s.schedule(slot)
 }
 
-// handleWritten handles a successful create or update.
 func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 	slot := r.slot
 	slot.lease = lease
@@ -172,8 +168,8 @@ func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
 
 	slot.subjects = []subject{r.subject}
 	// The first record in a new Lease lacks the Lease's UID. If our clock differs from the API
-	// server's, a later process would mistake it for a copy from a backup. It then doesn't count as
-	// stored until the next write has added the UID.
+	// server's, a later process would mistake it for a copy from a backup. In that case, it counts
+	// as stored only after the next write has added the UID.
 	if r.verb != createLease || isAsCreated(lease) {
 		r.entry.stored = r.content
 		r.entry.storedAt = r.sentAt

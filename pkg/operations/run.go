@@ -22,12 +22,10 @@ const (
 )
 
 // Run takes over the CreateVolume operations of earlier processes, and writes the Leases that
-// record operations until ctx ends. It returns when the last request has ended. It must not be
-// called more than once.
+// record operations until ctx ends. It returns when the last request has ended. Call it only once.
 func (s *Store) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-
 	s.setSender(func(r request) {
 		running.Go(func() {
 			var lease *coordinationv1.Lease
@@ -52,7 +50,6 @@ func (s *Store) setSender(send func(request)) {
 	s.send = send
 }
 
-// sendInBackground starts the requests that nobody waits for, at a limited rate.
 func (s *Store) sendInBackground(ctx context.Context) {
 	limiter := flowcontrol.NewTokenBucketRateLimiter(backgroundQPS, backgroundQPS)
 	for limiter.Wait(ctx) == nil {
@@ -85,8 +82,7 @@ func (s *Store) schedule(slot *slot) {
 	}
 }
 
-// startWaiting starts the queued requests whose turn has come, if they are still needed. The caller
-// must hold mu.
+// startWaiting starts the queued requests that may run and are still needed. The caller must hold mu.
 func (s *Store) startWaiting() {
 	for slot := s.pace.pop(time.Now()); slot != nil; slot = s.pace.pop(time.Now()) {
 		if v := s.due(slot); v != noRequest {
@@ -184,8 +180,7 @@ func (s *Store) Flush(ctx context.Context) {
 	}
 }
 
-// awaitAnswers waits until done returns true, and checks it after each response. It returns false
-// if ctx ends first.
+// awaitAnswers checks done after each response until it is true. It returns false if ctx ends first.
 func (s *Store) awaitAnswers(ctx context.Context, done func() bool) bool {
 	for !done() {
 		select {
@@ -242,8 +237,7 @@ func (s *Store) flushed() bool {
 	return flushed
 }
 
-// health returns why new operations aren't being recorded, or nil if they are. The caller must hold
-// mu.
+// health returns why new operations aren't recorded, or nil if they are. The caller must hold mu.
 func (s *Store) health() error {
 	now := time.Now()
 	switch {

@@ -56,16 +56,14 @@ func subjectOf(op *Operation) subject {
 // it. A Lease holds the record of one CreateVolume operation at a time, and is then reused. A slot
 // sends no requests itself, and Store.mu guards it.
 //
-// Each write carries the resource version that was read last, so a write that got no response can
-// simply be repeated. If the first attempt succeeded, the second one conflicts, and the Lease is
-// read again.
+// Each write carries the resource version that was read last, so a write without a response can
+// simply be repeated. If the first attempt succeeded, the second conflicts, and the Lease is read.
 type slot struct {
 	// number is the suffix of the Lease's name.
 	number int
 	// entry is the operation that the Lease should contain, if any.
 	entry *entry
-	// foreign is set while the Lease isn't available to this process, because it has the content of
-	// another process.
+	// foreign is set while another process's content keeps this process from using the Lease.
 	foreign *foreign
 
 	// lease is the Lease as it was last read or written, or nil if it doesn't exist.
@@ -73,16 +71,14 @@ type slot struct {
 	// stale reports that the Lease must be read again, usually because a write has conflicted.
 	stale bool
 	// subjects identifies each record that the Lease may contain. There can be several, because a
-	// failed write may have taken effect.
+	// write may have taken effect without a response.
 	subjects []subject
 
 	// endedAt is when the last operation ended.
 	endedAt time.Time
-	// finished is the last operation, if its record stays in the Lease to delay the deletion of its
-	// volume.
+	// finished is the last operation, if its record stays to delay the deletion of its volume.
 	finished *entry
-	// awaited reports whether a caller is waiting for the next write, or for a read that confirms
-	// the record.
+	// awaited reports whether a caller is waiting for the next write, or for a confirming read.
 	awaited bool
 
 	// queued reports whether the slot is in pace.waiting.
@@ -95,8 +91,7 @@ type slot struct {
 	timer *time.Timer
 }
 
-// holdUntil returns until when the record of a finished operation stays, or zero if there is no
-// such record.
+// holdUntil returns until when the record of a finished operation stays, or zero if there is none.
 func (s *slot) holdUntil() time.Time {
 	if s.finished == nil {
 		return time.Time{}
@@ -104,8 +99,7 @@ func (s *slot) holdUntil() time.Time {
 	return s.finished.content.status.EndsAt
 }
 
-// wanted returns the operation, finished or not, that the Lease should contain now. It returns nil
-// if the Lease should be empty.
+// wanted returns the operation, finished or not, that the Lease should contain now, if any.
 func (s *slot) wanted(now time.Time) *entry {
 	if now.Before(s.holdUntil()) {
 		return s.finished
@@ -145,9 +139,8 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	return updateLease, retryAt
 }
 
-// isFree reports whether the Lease has neither a record nor a holder. A slot whose last write
-// failed isn't free. That write is repeated even if nobody needs it anymore, because its success
-// ends the outage.
+// isFree reports whether the Lease has neither a record nor a holder, and no write has to be retried.
+// A failed write is retried even if nobody needs it anymore, because its success ends the outage.
 func (s *slot) isFree() bool {
 	return s.entry == nil && len(s.subjects) == 0 && s.failure.err == nil && s.lease != nil && holderOf(s.lease) == ""
 }

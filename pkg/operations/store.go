@@ -26,8 +26,7 @@ type Listener interface {
 	// Recovered is called for an operation that another process began and that this process must
 	// finish. The operation's state is Recovered until End is called.
 	Recovered(op Operation)
-	// Reported is called once for each Lease whose operation no process holds and that can't be
-	// replayed.
+	// Reported is called once for each Lease with an abandoned operation that can't be replayed.
 	Reported(lease *coordinationv1.Lease, reason error)
 }
 
@@ -50,10 +49,10 @@ type Config struct {
 	// Run is running. All operations of earlier processes are then taken over immediately.
 	Exclusive bool
 	// ForeignLeaderSince reports whether another program has held the leader Lease since a record
-	// was written, and so may have served the claim. It is optional.
+	// was written, and so may have served the claim. If it is nil, the Store assumes that none has.
 	ForeignLeaderSince func(written time.Time) bool
 	// SamePod reports whether the holder is an earlier process of this pod, which has certainly
-	// ended. It is optional.
+	// ended. If it is nil, no holder counts as such a process.
 	SamePod func(holder string) bool
 	// ReadOnly disables recording (--operation-leases=false). The operations of earlier processes
 	// are still taken over.
@@ -88,7 +87,6 @@ func (c *Config) validate() error {
 		}
 	}
 	errs = append(errs, c.names().validate())
-
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("operations: %w", err)
 	}
@@ -98,8 +96,7 @@ func (c *Config) validate() error {
 func (c *Config) names() names { return names{lease: c.LeaseName, driver: c.Driver, node: c.Node} }
 
 var (
-	// ErrForgotten means that an administrator has ended the operation by deleting or annotating
-	// its Lease.
+	// ErrForgotten means that an administrator ended the operation by deleting or annotating its Lease.
 	ErrForgotten = errors.New("an administrator ended the operation")
 	// ErrLost means that another process has taken over the operation.
 	ErrLost = errors.New("another process has taken over the operation")
@@ -118,8 +115,7 @@ const (
 	// Recovered means that an earlier process began the operation, and that this process must
 	// finish it. Listener.Recovered receives that operation.
 	Recovered
-	// Lost means that another process has taken over the operation, so this process must not
-	// continue it.
+	// Lost means that another process has taken over the operation, so this one must not continue.
 	Lost
 	// Forgotten means that an administrator ended the operation.
 	Forgotten
@@ -185,9 +181,8 @@ type store struct {
 	entries   map[types.UID]*entry
 	slots     slots
 	discovery discovery
-	// creates tracks failures to create Leases, and writes tracks failed requests for existing
-	// Leases. They are separate because a quota rejects new Leases while the existing ones can
-	// still be used.
+	// creates and writes track the failed requests for new and for existing Leases. They are
+	// separate because a quota rejects new Leases while the existing ones can still be used.
 	creates outage
 	writes  outage
 	// failureLogged reports whether the log currently says that operations can't be recorded.
@@ -195,7 +190,7 @@ type store struct {
 	pace          pace
 	// lastTurn is the time of the latest renewal that takeTurn has planned.
 	lastTurn time.Time
-	// released reports whether Release has been called.
+	// released is set by Release.
 	released bool
 	// stopping reports that the process is shutting down and has no more use for free Leases.
 	stopping bool
@@ -243,16 +238,14 @@ func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) S
 	return s.await(ctx, e, true, delayed)
 }
 
-// Rewrite is like Record, but is called before each further call, including those of a recovered
-// operation. It writes nothing if the Lease already has this operation, but it may read the Lease
-// as Confirm does.
+// Rewrite is like Record, for each further call, including those of a recovered operation. It writes
+// nothing if the Lease already has this operation, but it may read the Lease as Confirm does.
 func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 	e, _ := s.put(op, false)
 	return s.await(ctx, e, false, func(error) {})
 }
 
-// put sets the operation of a claim. If first is set, op is a new operation, and doesn't replace
-// one that the claim already has.
+// put sets the operation of a claim. If first is set, it doesn't replace an existing operation.
 func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
 	op.Driver = s.cfg.Driver
 	op.Node = s.cfg.Node
@@ -359,17 +352,16 @@ func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadli
 //
 // No slot is assigned before the first search for existing Leases has succeeded. An earlier process
 // may have left a record of the claim, which must be adopted, because a second operation could
-// request another volume. Nor is a slot assigned during an outage of updates, because its record
-// could be neither renewed nor cleared, and a later process would replay it.
+// request another volume. Nor is one assigned while updates are refused or keep failing, because
+// its record could be neither renewed nor cleared, and a later process would replay it.
 //
 // An existing Lease is preferred to a new one, because it works even if a quota is exhausted. That
 // overwrites nothing of value, since choose offers only Leases whose operations have ended and
 // delay no deletion. If another process has taken the Lease or its number in the meantime, the
 // write conflicts, handleRead detaches the slot, and the operation gets another one.
 //
-// No slot is added during an outage of creates, so that the number of requests doesn't grow with
-// the number of claims. One slot keeps trying, and its success ends the outage (see
-// giveUpCreating).
+// No slot is added while creates are refused or keep failing, so that more claims don't cause more
+// requests. One slot keeps trying, and its success ends the outage (see giveUpCreating).
 func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	switch {
 	case !s.discovery.done:
@@ -394,8 +386,7 @@ func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	return s.obstacleOf(e.slot), nil
 }
 
-// obstacleOf returns the outage state of the requests that the slot depends on. The caller must
-// hold mu.
+// obstacleOf returns the outage state that applies to the slot's requests. The caller must hold mu.
 func (s *Store) obstacleOf(slot *slot) *outage {
 	switch {
 	case apierr.Refused(slot.failure.err): // Admission may refuse individual Leases.
@@ -449,8 +440,7 @@ func (s *Store) Stopped(claim types.UID) error {
 	return nil
 }
 
-// LeaseOf returns the Lease of the claim's operation, or nil if there is none. The caller must not
-// modify it.
+// LeaseOf returns the Lease of the claim's operation, or nil. The caller must not modify it.
 func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
 	s.mu.Lock()
 	defer s.unlock()
@@ -482,7 +472,6 @@ func (s *Store) unlock() {
 	}
 }
 
-// signal wakes the receiver of a buffered channel without blocking.
 func signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -494,9 +483,8 @@ func signal(wake chan<- struct{}) {
 // Lease. If none begins within a second, the Lease is cleared.
 func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
 
-// EndAt is like End, but keeps the record until holdUntil, and Ended returns false until then. The
-// record stores that time as Progress.EndsAt. It is still renewed, so that an administrator can end
-// it earlier.
+// EndAt is like End, but keeps the record, and Ended false, until holdUntil. The record stores that
+// time as Progress.EndsAt. It is still renewed, so that an administrator can end it earlier.
 func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()

@@ -52,15 +52,14 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	}}, nil
 }
 
-// Run sweeps periodically until stop ends. Deletions use the context work, so that they can finish
-// during a shutdown. Run may be called again after it has returned.
+// Run sweeps periodically until stop ends. A deletion that has begun by then finishes with the
+// context work. Run may be called again after it has returned.
 func (s *Sweeper) Run(stop, work context.Context) error {
 	s.gone.Run(stop, work, s.sweep)
 	return nil
 }
 
-// sweep checks the driver's Leases on all nodes once. It deletes nothing if Leases or nodes can't
-// be listed.
+// sweep checks the driver's Leases once. It deletes nothing if Leases or nodes can't be listed.
 func (s *Sweeper) sweep(stop, work context.Context) error {
 	leases, err := listLeases(stop, s.cfg.Leases, names{driver: s.cfg.Driver}.selector()+","+wellknown.LabelOperationsNode)
 	if err != nil || len(leases) == 0 {

@@ -31,7 +31,6 @@ func Signals(parent context.Context, abort func(os.Signal)) (context.Context, co
 		case <-done:
 			return
 		}
-
 		select {
 		case s := <-received:
 			abort(s)

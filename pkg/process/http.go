@@ -257,8 +257,7 @@ const (
 const maxInFlight = 5
 
 // limited serves at most maxInFlight concurrent requests, and answers the others with 503. A client
-// that doesn't read its response counts until the server's write timeout. The health checks aren't
-// limited.
+// that doesn't read its response counts until the write timeout. Health checks aren't limited.
 func limited(path string, next http.Handler) http.Handler {
 	running := make(chan struct{}, maxInFlight)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -274,8 +273,7 @@ func limited(path string, next http.Handler) http.Handler {
 	})
 }
 
-// bounded applies profileTimeout to a request, because net/http/pprof accepts any duration in the
-// query.
+// bounded applies profileTimeout to a request, because net/http/pprof accepts any duration.
 func bounded(next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), profileTimeout)

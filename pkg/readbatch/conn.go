@@ -10,8 +10,7 @@ import (
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Dial wraps dial, so that its connections pause between reads during a burst of watch events.
-// Their Read method must not be called concurrently, and may notice Close and deadlines up to 50 ms
-// late.
+// Their Read must not be called concurrently, and may notice Close and deadlines up to 50 ms late.
 func (b *Batcher) Dial(dial DialFunc) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := dial(ctx, network, address)

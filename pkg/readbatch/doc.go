@@ -1,5 +1,4 @@
-// Package readbatch reads from the API server in batches while many objects change at the same
-// time.
+// Package readbatch reads from the API server in batches while many objects change at once.
 //
 // The API server sends each watch event and each response separately, and waking the process for
 // one of them takes more CPU time than processing it. So during a burst of changes, connections and

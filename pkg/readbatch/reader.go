@@ -25,12 +25,8 @@ const transferGap = 2 * maxPause
 // inBatches returns a buffered reader. During a burst of watch events, it calls pause each time it
 // has read all the data that source had, unless largeBatch bytes have arrived since the last pause.
 func (b *Batcher) inBatches(source io.Reader, largeBatch int, pause func()) io.Reader {
-	return bufio.NewReaderSize(&pausingReader{
-		source:     source,
-		batcher:    b,
-		largeBatch: largeBatch,
-		pause:      pause,
-	}, bufferBytes)
+	return bufio.NewReaderSize(
+		&pausingReader{source: source, batcher: b, largeBatch: largeBatch, pause: pause}, bufferBytes)
 }
 
 // pausingReader pauses before a read, so that data can accumulate in its source.
