@@ -18,14 +18,18 @@ func NameOf(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
 	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 }
 
-// RequestedVolume returns the volume that the plan asks for.
+// RequestedVolume returns the volume that the plan's CreateVolume request asks for. It has no
+// handle yet.
 func RequestedVolume(plan *provisioning.Plan) provisioning.Volume {
 	return provisioning.Volume{
-		Name: plan.VolumeName(), Claim: NameOf(plan.Claim), Directory: directory.OfRequest(plan.Request.GetParameters()),
+		Name:      plan.VolumeName(),
+		Claim:     NameOf(plan.Claim),
+		Directory: directory.OfRequest(plan.Request.GetParameters()),
 	}
 }
 
-// SameRequest reports whether two versions of a claim request the same volume, as far as Kubernetes can tell.
+// SameRequest reports whether two versions of a claim request the same volume. It compares their
+// specs and Kubernetes annotations, and ignores labels and other annotations.
 func SameRequest(a, b *corev1.PersistentVolumeClaim) bool {
 	if a == b {
 		return true
@@ -33,8 +37,8 @@ func SameRequest(a, b *corev1.PersistentVolumeClaim) bool {
 	return equality.Semantic.DeepEqual(a.Spec, b.Spec) && maps.Equal(kubernetesAnnotations(a), kubernetesAnnotations(b))
 }
 
-// kubernetesAnnotations returns the annotations under *.kubernetes.io/, except those of kubectl. They include the selected
-// node, the provisioner and the settings of this sidecar.
+// kubernetesAnnotations returns the annotations under *.kubernetes.io/, except those of kubectl.
+// They include the selected node, the provisioner and the settings of this sidecar.
 func kubernetesAnnotations(claim *corev1.PersistentVolumeClaim) map[string]string {
 	kept := map[string]string{}
 	for key, value := range claim.Annotations {
@@ -50,8 +54,9 @@ func SameClassVersion(a, b *storagev1.StorageClass) bool {
 	return a.UID == b.UID && a.ResourceVersion == b.ResourceVersion
 }
 
-// IsBoundOrDeleted reports whether the claim, which is nil if it is gone, has no use for a new volume.
-// That is true for every healthy, bound claim. Only an unfinished operation of such a claim is orphaned.
+// IsBoundOrDeleted reports whether the claim, which is nil if it is gone, has no use for a new
+// volume. That is true for every healthy, bound claim. If such a claim still has an unfinished
+// CreateVolume operation, the operation is called orphaned.
 func IsBoundOrDeleted(claim *corev1.PersistentVolumeClaim) bool {
 	return provisioning.IsOrphaned(claim)
 }

@@ -5,8 +5,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// index finds claims by a key. During an outage of the storage system thousands of claims have a
-// state, so nothing that runs for each attempt or event may look at all of them.
+// index maps a key, such as a volume handle, to the UIDs of the claims that have it. During an
+// outage of the storage system, thousands of claims have a provisioning state, so code that runs
+// for each attempt or event must not scan them all.
 type index[K comparable] map[K]sets.Set[types.UID]
 
 func (x index[K]) add(key K, claim types.UID) {
@@ -16,6 +17,7 @@ func (x index[K]) add(key K, claim types.UID) {
 	x[key].Insert(claim)
 }
 
+// remove deletes the claim from the key's set, and the key itself once its set is empty.
 func (x index[K]) remove(key K, claim types.UID) {
 	if delete(x[key], claim); len(x[key]) == 0 {
 		delete(x, key)

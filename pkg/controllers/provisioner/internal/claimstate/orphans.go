@@ -10,17 +10,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file has the part of Table that limits the number of orphaned operations.
+// This file has the part of Table that limits the number of orphaned operations. An operation is
+// orphaned if its CreateVolume call is still being repeated although its claim is deleted or bound
+// to another volume.
 
 const (
 	// ManyOrphans is the number of orphaned operations beyond which the oldest ends after orphanGrace.
-	// Ending one leaks its volume, and a driver that is merely slow finishes it within that time.
 	ManyOrphans = 1000
+	// orphanGrace gives a driver that is merely slow the time to finish, because ending an
+	// operation leaks its volume.
 	orphanGrace = time.Hour
-	// maxOrphans is the number beyond which the oldest ends at once, which bounds memory and calls.
+	// maxOrphans is the number beyond which the oldest ends immediately, which bounds memory and calls.
 	maxOrphans = 10_000
 )
 
+// orphan says since when the operation of a claim has been orphaned. The time is zero if it isn't.
 type orphan struct {
 	since time.Time
 	claim types.UID
@@ -35,7 +39,7 @@ func orphanOf(claim types.UID, state provisioning.State) orphan {
 	return orphan{since: op.Progress.OrphanedSince, claim: claim}
 }
 
-// putOrphan keeps orphans and surplus up to date with a change of a claim's state. mu is held.
+// putOrphan updates t.orphans and t.surplus after a change of a claim's state. The caller holds t.mu.
 func (t *Table) putOrphan(before, now orphan) {
 	if before == now {
 		return
@@ -68,7 +72,7 @@ func (t *Table) EvictOrphans(now time.Time) (evicted []types.UID) {
 	return evicted
 }
 
-// IsSurplus reports whether EvictOrphans has chosen the operation of the claim.
+// IsSurplus reports whether EvictOrphans has decided that the claim's operation must end.
 func (t *Table) IsSurplus(claim types.UID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

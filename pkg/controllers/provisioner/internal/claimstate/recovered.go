@@ -10,8 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// Recovered has the operations of earlier processes that are not resumed yet. The zero value is empty. Safe
-// for concurrent use.
+// Recovered holds the CreateVolume operations that earlier processes have recorded in Leases, and
+// that this process hasn't resumed yet. The zero value is empty. It is safe for concurrent use.
 type Recovered struct {
 	mu    sync.Mutex
 	byUID map[types.UID]operations.Operation
@@ -35,7 +35,8 @@ func (r *Recovered) Get(claim types.UID) (operations.Operation, bool) {
 	return op, ok
 }
 
-// FromSource reports whether one of the operations creates a volume from the source with that source.Key.
+// FromSource reports whether any operation creates a volume from the data source with the given
+// source.Key.
 func (r *Recovered) FromSource(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

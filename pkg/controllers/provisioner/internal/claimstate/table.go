@@ -10,22 +10,25 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// Table has the state of each claim. Only a worker that holds the lock of the claim's volume changes it. Safe for
-// concurrent use.
+// Table holds the provisioning state of each claim in memory. Only a worker that holds the lock of
+// a claim's volume changes its state. It is safe for concurrent use.
 type Table struct {
-	// Recovered has the operations that are about to become states.
+	// Recovered holds the operations of earlier processes until they are resumed and get a state.
 	Recovered Recovered
 
 	// isBoundOrDeleted reports whether the cache shows that the claim has no use for a new volume.
 	isBoundOrDeleted func(claim types.UID) bool
 
-	mu       sync.Mutex
-	byUID    map[types.UID]provisioning.State
-	bySource index[string] // the outstanding volumes, by source.Key
+	mu    sync.Mutex
+	byUID map[types.UID]provisioning.State
+	// bySource indexes the claims with an outstanding volume by the source.Key of their data
+	// source. A volume is outstanding while it may exist without a PersistentVolume.
+	bySource index[string]
 
-	// orphans.go maintains these.
-	orphans []orphan           // the oldest first, without those in surplus
-	surplus map[types.UID]bool // the orphaned operations that must end
+	// orphans lists the operations whose claim no longer needs the volume, oldest first. When one
+	// of them must end, it moves to surplus. orphans.go maintains both.
+	orphans []orphan
+	surplus map[types.UID]bool
 
 	volumes claimVolumes
 }
@@ -41,7 +44,7 @@ func New(isBoundOrDeleted func(claim types.UID) bool) *Table {
 	}
 }
 
-// Get returns the state of the claim; nil for none.
+// Get returns the state of the claim, or nil if it has none.
 func (t *Table) Get(claim types.UID) provisioning.State {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,6 +55,7 @@ func (t *Table) Get(claim types.UID) provisioning.State {
 func (t *Table) Put(claim types.UID, state provisioning.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	before := t.byUID[claim]
 	t.bySource.remove(outstandingFrom(before), claim)
 	t.putOrphan(orphanOf(claim, before), orphanOf(claim, state))
@@ -67,7 +71,8 @@ func (t *Table) Put(claim types.UID, state provisioning.State) {
 	}
 }
 
-// outstandingFrom returns the source.Key of an outstanding volume, "" for none.
+// outstandingFrom returns the source.Key of the claim's data source if its volume is outstanding,
+// and otherwise "".
 func outstandingFrom(state provisioning.State) string {
 	if !provisioning.Outstanding(state) {
 		return ""
@@ -75,14 +80,15 @@ func outstandingFrom(state provisioning.State) string {
 	return source.Key(provisioning.ClaimOf(state))
 }
 
-// HasSource reports whether a volume from the source with that source.Key is outstanding.
+// HasSource reports whether a volume from the data source with the given source.Key is outstanding.
 func (t *Table) HasSource(key string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.bySource[key]) > 0
 }
 
-// PlansFrom returns the plans of the outstanding volumes from the source with that source.Key.
+// PlansFrom returns the plans of the outstanding volumes from the data source with the given
+// source.Key.
 func (t *Table) PlansFrom(key string) (plans []*provisioning.Plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,7 +99,7 @@ func (t *Table) PlansFrom(key string) (plans []*provisioning.Plan) {
 	return plans
 }
 
-// Where returns the claims for whose state match returns true, sorted.
+// Where returns the sorted UIDs of the claims whose state satisfies match.
 func (t *Table) Where(match func(provisioning.State) bool) []types.UID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,7 +113,7 @@ func (t *Table) Where(match func(provisioning.State) bool) []types.UID {
 	return claims
 }
 
-// HasOperation reports whether the driver may have created a volume for the claim that has no PersistentVolume yet.
+// HasOperation reports whether the claim may have a volume that has no PersistentVolume yet.
 func (t *Table) HasOperation(claim types.UID) bool {
 	_, recovered := t.Recovered.Get(claim)
 	return recovered || provisioning.Outstanding(t.Get(claim))

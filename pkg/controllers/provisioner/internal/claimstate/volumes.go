@@ -11,20 +11,25 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file has the part of Table that tells which volumes of claims may have the same data.
+// This file has the part of Table that tracks volumes which the cache of PersistentVolumes may not
+// show yet. Some drivers give several claims the same handle or directory, so deleting one volume
+// could erase the data of another that is still being created.
 
-// Volume is the volume of a claim that has an operation, or whose PersistentVolume was just saved. It has neither
-// Class nor PV.
+// Volume is the volume of a claim that is being provisioned, or whose PersistentVolume was just
+// saved. Its fields Class and PV are not set.
 type Volume struct {
 	provisioning.Volume
-	UID   types.UID // of the claim
+	// UID and State are those of the claim.
+	UID   types.UID
 	State provisioning.State
-	// Rank orders the volumes by when they became ready to be saved; zero until then.
+	// Rank orders the volumes by when they became ready to be saved. It is zero until then.
 	Rank uint64
-	// Removed has the handles whose PersistentVolumes have vanished during the running call; see NoteRemoved.
+	// Removed has the handles of the PersistentVolumes that have vanished during the running
+	// CreateVolume call; see NoteRemoved.
 	Removed []string
-	// rejected is the volume whose PersistentVolume was rejected before the operation was reopened; nil
-	// for none. The operation may return to it, so its data must not be deleted meanwhile.
+	// rejected is an earlier volume of the claim whose PersistentVolume was rejected before a new
+	// request was sent, or nil. The operation may return to that volume, so its data must not be
+	// deleted.
 	rejected *Volume
 }
 
@@ -41,22 +46,32 @@ type claimVolumes struct {
 	byUID    map[types.UID]Volume
 	lastRank uint64
 
-	byHandle, byPath index[string]
-	savedByName      index[string]
-	returnedByClaim  index[types.NamespacedName] // the states Unsaved and Saved
-	calling          sets.Set[types.UID]
+	byHandle index[string]
+	// byPath indexes the claims by the path of their volume's directory.
+	byPath index[string]
+	// savedByName indexes the claims in the state Saved by the name of their PersistentVolume.
+	savedByName index[string]
+	// returnedByClaim indexes the claims in the states Unsaved and Saved by their own name.
+	returnedByClaim index[types.NamespacedName]
+	// calling has the claims in the state Creating.
+	calling sets.Set[types.UID]
 
-	// holders and byHolder have what SetHolder was told.
+	// holders maps a claim to its holder, which is the PersistentVolume that already has the volume
+	// that the driver returned for the claim. byHolder is the reverse index.
 	holders  map[types.UID]string
 	byHolder index[string]
 }
 
 func newClaimVolumes() claimVolumes {
 	return claimVolumes{
-		byUID:    map[types.UID]Volume{},
-		byHandle: index[string]{}, byPath: index[string]{}, savedByName: index[string]{},
-		returnedByClaim: index[types.NamespacedName]{}, calling: sets.Set[types.UID]{},
-		holders: map[types.UID]string{}, byHolder: index[string]{},
+		byUID:           map[types.UID]Volume{},
+		byHandle:        index[string]{},
+		byPath:          index[string]{},
+		savedByName:     index[string]{},
+		returnedByClaim: index[types.NamespacedName]{},
+		calling:         sets.Set[types.UID]{},
+		holders:         map[types.UID]string{},
+		byHolder:        index[string]{},
 	}
 }
 
@@ -79,7 +94,9 @@ func (vs *claimVolumes) add(v Volume) {
 		vs.returnedByClaim.add(v.Claim, v.UID)
 	case provisioning.Creating:
 		vs.calling.Insert(v.UID)
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode, provisioning.Beginning, provisioning.Uncertain:
+	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode,
+		provisioning.Beginning, provisioning.Uncertain:
+		// These states have no index of their own.
 	}
 }
 
@@ -95,19 +112,19 @@ func (vs *claimVolumes) remove(claim types.UID) {
 	vs.calling.Delete(claim)
 }
 
-// putVolume keeps volumes up to date with the new state of a claim. mu is held.
+// putVolume updates t.volumes for the new state of a claim. The caller holds t.mu.
 func (t *Table) putVolume(claim types.UID, state provisioning.State) {
-	vs := &t.volumes
-	before := vs.byUID[claim]
-	vs.remove(claim)
+	volumes := &t.volumes
+	before := volumes.byUID[claim]
+	volumes.remove(claim)
 	if _, blocked := state.(provisioning.Blocked); !blocked {
-		vs.dropHolder(claim)
+		volumes.dropHolder(claim)
 	}
 
 	now := Volume{UID: claim, State: state}
 	switch state := state.(type) {
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
-		return
+		return // The claim has no volume in these states.
 	case provisioning.Saved:
 		now.Volume = before.Volume
 		now.Rank = before.Rank
@@ -115,26 +132,30 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 		now.Claim = NameOf(state.Claim)
 	case provisioning.Unsaved:
 		now.Volume = provisioning.Volume{
-			Name: state.PV.Name, Handle: state.Handle, Claim: NameOf(state.Plan.Claim), Directory: directory.OfPV(state.PV),
+			Name:      state.PV.Name,
+			Handle:    state.Handle,
+			Claim:     NameOf(state.Plan.Claim),
+			Directory: directory.OfPV(state.PV),
 		}
-		vs.lastRank++
-		now.Rank = cmp.Or(before.Rank, vs.lastRank)
+		volumes.lastRank++
+		now.Rank = cmp.Or(before.Rank, volumes.lastRank)
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
 		now.Volume = RequestedVolume(op.Plan)
 		now.rejected = before.rejected
 		if _, reopened := before.State.(provisioning.Unsaved); reopened {
 			now.rejected = new(before)
-		} else if earlier, found := provisioning.OperationOf(before.State); found && earlier.Plan.ClassDigest == op.Plan.ClassDigest {
+		} else if earlier, found := provisioning.OperationOf(before.State); found &&
+			earlier.Plan.ClassDigest == op.Plan.ClassDigest {
 			now.Handle = before.Handle // The next call will probably return the same volume.
 		}
 	}
 
-	vs.add(now)
+	volumes.add(now)
 }
 
-// SetHandle says which volume the driver has returned for the running call of the claim. That is kept
-// for the further calls of the operation, unless its class changes.
+// SetHandle stores the handle that the driver has returned for the claim's running call. It is kept
+// for further calls of the operation, unless the class changes.
 func (t *Table) SetHandle(claim types.UID, handle string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,7 +165,7 @@ func (t *Table) SetHandle(claim types.UID, handle string) {
 	t.volumes.add(v)
 }
 
-// Sharing returns the volumes of other claims whose data DeleteVolume for v may erase, sorted by name.
+// Sharing returns the volumes of other claims whose data may be erased if v is deleted, sorted by name.
 func (t *Table) Sharing(v provisioning.Volume, claim types.UID) (found []Volume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -164,15 +185,16 @@ func (t *Table) Sharing(v provisioning.Volume, claim types.UID) (found []Volume)
 	return found
 }
 
-// VolumeOf returns the volume of the claim; zero for none.
+// VolumeOf returns the volume of the claim, or the zero value if it has none.
 func (t *Table) VolumeOf(claim types.UID) Volume {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.volumes.byUID[claim]
 }
 
-// SavedFor returns the names of the PersistentVolumes that were just saved for claims of that name, or may have been:
-// the response to the request can be on its way, or lost.
+// SavedFor returns the names of the PersistentVolumes that were just saved for claims with the
+// given name. It includes those that still count as unsaved, because the API server's response may
+// be on its way, or lost.
 func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -182,8 +204,9 @@ func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	return names
 }
 
-// SetHolder says which PersistentVolume has the volume that the driver has returned for the claim; empty for none.
-// That is kept while the claim is Blocked.
+// SetHolder notes that the claim can't have the volume that the driver has returned. pvName is the
+// PersistentVolume that has the volume, or "" if none is known. The note is kept while the claim is
+// Blocked.
 func (t *Table) SetHolder(claim types.UID, pvName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -197,14 +220,15 @@ func (vs *claimVolumes) dropHolder(claim types.UID) {
 	delete(vs.holders, claim)
 }
 
-// HolderFor returns what SetHolder was told; empty for nothing.
+// HolderFor returns the name that SetHolder has stored for the claim, or "" if there is none.
 func (t *Table) HolderFor(claim types.UID) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.volumes.holders[claim]
 }
 
-// IsWithheld reports whether SetHolder was called: the claim is Blocked although the driver has returned a volume.
+// IsWithheld reports whether SetHolder was called for the claim, which means that it is Blocked
+// although the driver has returned a volume.
 func (t *Table) IsWithheld(claim types.UID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -212,20 +236,22 @@ func (t *Table) IsWithheld(claim types.UID) bool {
 	return found
 }
 
-// NoteRemoved tells the running calls that a PersistentVolume has vanished, and returns the claims that wait for that.
+// NoteRemoved notes for each running call that a PersistentVolume with the handle has vanished. It
+// returns the claims whose holder that PersistentVolume was.
 func (t *Table) NoteRemoved(pvName, handle string) (waiting []types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	vs := &t.volumes
-	for claim := range vs.calling {
-		v := vs.byUID[claim]
+	volumes := &t.volumes
+	for claim := range volumes.calling {
+		v := volumes.byUID[claim]
 		v.Removed = append(v.Removed, handle)
-		vs.byUID[claim] = v
+		volumes.byUID[claim] = v
 	}
 
-	// Otherwise the volume would seem to wait for the cache to learn of its PersistentVolume.
-	for claim := range vs.savedByName[pvName] {
-		vs.remove(claim)
+	// Drop the saved volume, which would otherwise seem to wait for the cache to get its
+	// PersistentVolume.
+	for claim := range volumes.savedByName[pvName] {
+		volumes.remove(claim)
 	}
-	return vs.byHolder[pvName].UnsortedList()
+	return volumes.byHolder[pvName].UnsortedList()
 }

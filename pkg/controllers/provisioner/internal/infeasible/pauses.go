@@ -19,7 +19,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Pauses decides when a paused claim is retried. Safe for concurrent use.
+// Pauses decides when to retry a claim whose CreateVolume request can't succeed without a change,
+// for example after InvalidArgument. Such a claim is paused, in the state Blocked. It is safe for
+// concurrent use.
 type Pauses struct {
 	reader   *lookup.Reader
 	states   *claimstate.Table
@@ -28,7 +30,7 @@ type Pauses struct {
 	versions *versions
 }
 
-// New returns the Pauses of the claims in the queue claims.
+// New returns the Pauses for the claims in the given workqueue.
 func New(parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID]) *Pauses {
 	return &Pauses{
 		reader:   parts.Reader,
@@ -39,13 +41,14 @@ func New(parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.
 	}
 }
 
-// metadataPause is the shortest pause after an infeasible request if only labels or other people's annotations change.
-// Some drivers read them, so a change may be the fix. But a controller may also update them several times a second.
+// metadataPause is the shortest pause if only a claim's labels or third-party annotations change.
+// Some drivers read them, so a change may be the fix. But a controller may also update them several
+// times a second.
 const metadataPause = 10 * time.Second
 
-// StillBlocked reports whether the claim must wait after a request that cannot succeed without a change: the wait is
-// not over, and neither the claim nor its class, VolumeAttributesClass or secret has changed. If it must wait, next is
-// the result for the key.
+// StillBlocked reports whether the claim must keep waiting, because its pause isn't over and
+// neither the claim nor its class, VolumeAttributesClass or Secret has changed. If it must wait,
+// next tells the workqueue when to retry.
 func (p *Pauses) StillBlocked(
 	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (blocked bool, next loop.Result) {
@@ -58,14 +61,15 @@ func (p *Pauses) StillBlocked(
 	// that the queue has woken try that, or each restart would cost a call for every paused claim.
 	mayBeRepaired := p.claims.WokenAfterReconnect(claim.UID) || p.claims.WokenAfterSuccess(claim.UID)
 	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
+	// The holder is the PersistentVolume that already has the volume which the driver returned.
 	holder := p.states.HolderFor(claim.UID)
 	holderIsGone := holder != "" && p.reader.Cache.PV(holder) == nil
 	if mayBeRepaired || requestChanged || holderIsGone {
 		return false, loop.Done()
 	}
 
-	// If the driver has returned the volume of another claim, no attribute or secret would change
-	// that, so they aren't worth a request to the API server.
+	// If the driver has returned the volume of another claim, no change of the attributes or the
+	// Secret would help, so they aren't worth a request to the API server.
 	if holder == "" {
 		if changed := p.attributesOrSecretChanged(ctx, s); changed {
 			return false, loop.Done()
@@ -74,13 +78,14 @@ func (p *Pauses) StillBlocked(
 
 	if !sameMetadata(claim, s.Plan.Claim) {
 		pause := backoff.Pause(p.retryMax)
-		refused := s.Until.Add(-pause)
-		left := min(pause, metadataPause) - time.Since(refused)
+		refusedAt := s.Until.Add(-pause)
+		left := min(pause, metadataPause) - time.Since(refusedAt)
 		return left > 0, loop.RequeueAfter(left)
 	}
 
-	// The backoff alone could end just before the pause does, and would then last a second time.
-	// That is welcome only for a volume that is withheld, because each call repeats its report.
+	// Retry exactly when the pause ends. The backoff alone could end just before that, and the
+	// claim would then wait for another full backoff. That extra wait is welcome only if the claim
+	// was denied the volume that the driver returned, because each call reports that volume again.
 	if !p.states.IsWithheld(claim.UID) {
 		p.claims.AddAfter(claim.UID, remaining)
 	}
@@ -90,9 +95,10 @@ func (p *Pauses) StillBlocked(
 // deletionRetries is how many retries of a deletion a paused claim waits for, beyond its usual pause.
 const deletionRetries = 3
 
-// endOfPause returns when the claim is retried if nothing changes. That is later if the driver has
-// returned a volume that is about to be deleted. A deletion that takes longer than its timeout succeeds
-// only if a retry finds the volume gone, and a call for this claim would have recreated it.
+// endOfPause returns when the claim is retried if nothing changes. That is later than usual if the
+// driver has returned a volume that is about to be deleted. A deletion that takes longer than its
+// timeout succeeds only if a retry finds the volume gone, and a call for this claim would recreate
+// the volume.
 func (p *Pauses) endOfPause(s provisioning.Blocked, claim types.UID) time.Time {
 	holder := p.reader.Cache.PV(p.states.HolderFor(claim))
 	if holder == nil || !volume.ShouldDelete(holder) {
@@ -101,8 +107,8 @@ func (p *Pauses) endOfPause(s provisioning.Blocked, claim types.UID) time.Time {
 	return s.Until.Add(deletionRetries * p.retryMax)
 }
 
-// sameMetadata reports whether two versions of a claim have the same labels and annotations. Either may be from the
-// cache, which drops the annotation of kubectl apply.
+// sameMetadata reports whether two versions of a claim have the same labels and annotations. It
+// ignores the annotation of kubectl apply, because the cache drops it.
 func sameMetadata(a, b *corev1.PersistentVolumeClaim) bool {
 	annotations := func(claim *corev1.PersistentVolumeClaim) map[string]string {
 		kept := maps.Clone(claim.Annotations)

@@ -14,12 +14,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// versionSharedFor is how long one read of a Secret or VolumeAttributesClass serves other paused
-// claims. It is shorter than the default backoff, so their next check sees what this one has missed.
+// versionSharedFor is how long one read of a Secret or VolumeAttributesClass also serves other
+// paused claims. It is shorter than the default backoff, so a claim's next check sees any change
+// that the shared read has missed.
 const versionSharedFor = 900 * time.Millisecond
 
-// attributesOrSecretChanged reads the VolumeAttributesClass and the secret of a refused request, which are not watched.
-// An error counts as unchanged.
+// attributesOrSecretChanged reports whether the VolumeAttributesClass or the Secret of a rejected
+// CreateVolume request has changed since. Neither is watched, so it reads them from the API server.
+// An object that can't be read counts as unchanged.
 func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
 	claim := s.Plan.Claim.UID
 	if vac := s.Plan.VAC; vac != nil {
@@ -39,25 +41,31 @@ func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.B
 	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
 }
 
-// versions lets paused claims share the reads of an object. Hundreds of claims with one Secret would
-// otherwise use up the rate limit that healthy claims need. Safe for concurrent use.
+// versions lets paused claims share their reads of an object's resource version. Hundreds of claims
+// with one Secret would otherwise use up the rate limit that healthy claims need. It is safe for
+// concurrent use.
 type versions struct {
 	reading singleflight.Group
-	recent  *cache.Expiring // the last versionRead for each key
+	// recent holds the last versionRead for each object's key.
+	recent *cache.Expiring
 }
 
 type versionRead struct {
-	version string // empty after an error
-	by      types.UID
+	// version is the resource version, or "" if the read has failed.
+	version string
+	// by is the claim for which the object was read.
+	by types.UID
 }
 
 func (r versionRead) differsFrom(known string) bool { return r.version != "" && r.version != known }
 
 func newVersions() *versions { return &versions{recent: cache.NewExpiring()} }
 
-// changed reports whether the object with that key has another resource version than the claim knows.
+// changed reports whether the resource version of the object with the key differs from known, which
+// is the version that the claim's request used.
 func (v *versions) changed(claim types.UID, key, known string, read func() (metav1.Object, error)) bool {
-	// A remembered version that differs may be older than the claim's, so only a new read shows a change.
+	// Another claim's read can confirm the known version. But a remembered version that differs may
+	// be the older of the two, so only a new read can show a change.
 	remembered, _ := v.recent.Get(key)
 	if last, found := remembered.(versionRead); found && last.by != claim && !last.differsFrom(known) {
 		return false
