@@ -1,6 +1,7 @@
-// Package rebinder gives a recreated claim the volume of an earlier claim with its name, as package
-// rebind decides. It only affects classes that rebind or have a delete delay.
+// Package rebinder gives a recreated claim the volume of an earlier claim with the same name.
+// Package rebind makes the decisions, and this package carries them out. It only affects
+// StorageClasses that enable rebinding or have a delete delay.
 //
-// watch.go queues the claims, rebind.go reserves a volume for a pending one, and conclude.go tells a
-// bound one what has become of its earlier volumes. memory.go holds the state between these steps.
+// watch.go queues the claims, rebind.go reserves a volume for a pending claim, and conclude.go tells a
+// bound claim what has become of its earlier volumes. memory.go holds the state between these steps.
 package rebinder

@@ -14,34 +14,44 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// uncachedFor is how long at least the name of a deleted claim's PersistentVolume is kept, for a cache that lags.
+// uncachedFor is the minimum time for which the name of a deleted claim's PersistentVolume is
+// remembered, in case the cache lags.
 const uncachedFor = 15 * time.Minute
 
-// memory is what the Rebinder remembers about the claims of classes that rebind. The zero value is empty. Safe for
-// concurrent use.
+// memory holds what the Rebinder remembers about claims that may get the volume of an earlier claim
+// with their name. The zero value is empty. It is safe for concurrent use.
 type memory struct {
+	// listening registers the event handler for waiting claims.
 	listening sync.Once
-	inUse     atomic.Bool // a class has asked for rebinding
-	// pvChanged is when the cache last got a change of a PersistentVolume; nil for never.
+	// inUse is set once any StorageClass has enabled rebinding.
+	inUse atomic.Bool
+	// pvChanged is when the cache last got a change of a PersistentVolume, or nil before the first.
 	pvChanged atomic.Pointer[time.Time]
 
 	mu     sync.Mutex
 	claims map[types.UID]*watchedClaim
-	// uncached has the PersistentVolumes that the cache lacked when their claim was deleted, by the name of that.
-	uncached       map[types.NamespacedName]uncachedPV
+	// uncached maps the name of a deleted claim to its PersistentVolume, if the cache may have
+	// missed that PersistentVolume or its binding when the claim was deleted.
+	uncached map[types.NamespacedName]uncachedPV
+	// uncachedPruned is when expired entries were last removed from uncached.
 	uncachedPruned time.Time
 }
 
+// watchedClaim is what the Rebinder remembers about one claim.
 type watchedClaim struct {
 	name types.NamespacedName
-	// namespaceCreated is zero until a decision has needed it.
+	// namespaceCreated is when the claim's namespace was created. It is zero until a decision needs it.
 	namespaceCreated time.Time
-	reading          rebind.Reading
-	// given is the PersistentVolume that this process has reserved for the claim, or may have; nil for none.
+	// reading is the last decision that was based on objects from the API server.
+	reading rebind.Reading
+	// given is the PersistentVolume that this process has reserved for the claim, or may have
+	// reserved if the patch got no clear response. Otherwise it is nil.
 	given *corev1.PersistentVolume
-	// beforeBound is nil until the claim is Bound. It is then the version before, of which the cache had more fields.
+	// beforeBound is nil until the claim is Bound. It is then the last version before that, of
+	// which the cache kept more fields.
 	beforeBound *corev1.PersistentVolumeClaim
-	// first has the time at which each wait of the claim began, or at which it was told something.
+	// first has the time at which each wait of the claim began, and at which each event or count
+	// first occurred. The callers of since and firstTime choose the keys.
 	first map[string]time.Time
 }
 
@@ -51,7 +61,8 @@ type uncachedPV struct {
 	noted time.Time
 }
 
-// watch remembers the claim until forget is called. The caller is in a pass of the claim, or queues one.
+// watch remembers the claim until forget is called. The caller must be processing the claim or
+// queue it, so that a worker forgets the claim if it is gone.
 func (m *memory) watch(claim *corev1.PersistentVolumeClaim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +72,11 @@ func (m *memory) watch(claim *corev1.PersistentVolumeClaim) {
 	if m.claims == nil {
 		m.claims = map[types.UID]*watchedClaim{}
 	}
-	m.claims[claim.UID] = &watchedClaim{name: claimstate.NameOf(claim), reading: rebind.Reading{At: time.Now()}, first: map[string]time.Time{}}
+	m.claims[claim.UID] = &watchedClaim{
+		name:    claimstate.NameOf(claim),
+		reading: rebind.Reading{At: time.Now()},
+		first:   map[string]time.Time{},
+	}
 }
 
 func (m *memory) forget(claim types.UID) {
@@ -81,13 +96,15 @@ func (m *memory) update(claim types.UID, change func(*watchedClaim)) bool {
 	return w != nil
 }
 
-// get returns what is known about the claim; zero if it is not watched. Only note may use the field first.
+// get returns a copy of what is known about the claim, or the zero value if it isn't watched. The
+// copy shares the map first, which only note may use.
 func (m *memory) get(claim types.UID) (known watchedClaim) {
 	m.update(claim, func(w *watchedClaim) { known = *w })
 	return known
 }
 
-// readingOf returns the last reading for the claim. It does not age while the watch brings changes, and so is not stuck.
+// readingOf returns the last reading for the claim. Each change of a PersistentVolume renews its
+// time, because the change shows that the watch isn't stuck.
 func (m *memory) readingOf(claim types.UID) rebind.Reading {
 	reading := m.get(claim).reading
 	if changed := m.pvChanged.Load(); changed != nil && changed.After(reading.At) {
@@ -96,7 +113,7 @@ func (m *memory) readingOf(claim types.UID) rebind.Reading {
 	return reading
 }
 
-// note returns when it was first called with this claim and key, and whether that is now.
+// note returns when it was first called with this claim and key, and whether this is that first call.
 func (m *memory) note(claim types.UID, key string) (first time.Time, isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,18 +127,19 @@ func (m *memory) note(claim types.UID, key string) (first time.Time, isNew bool)
 	return w.first[key], isNew
 }
 
-// since returns how long the claim has been in the wait with that name.
+// since returns how long the claim has been in the named wait. The first call starts the wait.
 func (m *memory) since(claim types.UID, wait string) time.Duration {
 	first, _ := m.note(claim, wait)
 	return time.Since(first)
 }
 
-// firstTime reports whether it is called for the first time with this claim and news.
-func (m *memory) firstTime(claim types.UID, news string) bool {
-	_, isNew := m.note(claim, news)
+// firstTime reports whether this is the first call with this claim and key.
+func (m *memory) firstTime(claim types.UID, key string) bool {
+	_, isNew := m.note(claim, key)
 	return isNew
 }
 
+// setUncached remembers the PersistentVolume of a deleted claim, and prunes expired entries.
 func (m *memory) setUncached(deleted *corev1.PersistentVolumeClaim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -129,13 +147,21 @@ func (m *memory) setUncached(deleted *corev1.PersistentVolumeClaim) {
 		m.uncached = map[types.NamespacedName]uncachedPV{}
 	}
 	if time.Since(m.uncachedPruned) > uncachedFor {
-		maps.DeleteFunc(m.uncached, func(_ types.NamespacedName, pv uncachedPV) bool { return time.Since(pv.noted) > uncachedFor })
+		maps.DeleteFunc(m.uncached, func(_ types.NamespacedName, pv uncachedPV) bool {
+			return time.Since(pv.noted) > uncachedFor
+		})
 		m.uncachedPruned = time.Now()
 	}
-	m.uncached[claimstate.NameOf(deleted)] = uncachedPV{name: deleted.Spec.VolumeName, claim: deleted.UID, noted: time.Now()}
+
+	m.uncached[claimstate.NameOf(deleted)] = uncachedPV{
+		name:  deleted.Spec.VolumeName,
+		claim: deleted.UID,
+		noted: time.Now(),
+	}
 }
 
-// forgetReleased drops what setUncached was told about a PV, which may be nil, once the cache shows its release.
+// forgetReleased drops the entry that setUncached made for pv once the cache shows pv as Released.
+// pv may be nil.
 func (m *memory) forgetReleased(pv *corev1.PersistentVolume) {
 	if pv == nil || pv.Status.Phase != corev1.VolumeReleased || pv.Spec.ClaimRef == nil {
 		return
@@ -148,7 +174,8 @@ func (m *memory) forgetReleased(pv *corev1.PersistentVolume) {
 	}
 }
 
-// uncachedOf returns what setUncached was last told about a claim of that name; empty for nothing.
+// uncachedOf returns the name of the PersistentVolume that setUncached last stored for a claim with
+// this name, or "" if there is none.
 func (m *memory) uncachedOf(claim types.NamespacedName) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -25,17 +25,22 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file gives a claim the volume of an earlier claim of its name, as rebind.Decide says.
+// This file gives a pending claim the volume of an earlier claim with the same name. Such volumes
+// are called namesakes. rebind.Decide chooses the PersistentVolume, the Rebinder writes the claim
+// into its claimRef, and the binder in kube-controller-manager then binds the two.
 
 const (
-	// volumeNodePriority is how long other nodes leave a claim to the node of its earlier volume, in node deployment.
+	// volumeNodePriority is how long other nodes leave a claim to the node of its earlier volume,
+	// if the sidecar runs on every node (node deployment).
 	volumeNodePriority = 10 * time.Second
-	// quietRebindWait is how long a claim waits for kube-controller-manager without an event. Short waits are normal.
+	// quietRebindWait is how long a claim waits for the binder before it gets an event. Short waits
+	// are normal.
 	quietRebindWait = 5 * time.Second
 )
 
-// SyncUnassigned processes a claim that names no provisioner yet, because it waits for a node. It must not wait for
-// that to get its earlier volume, which may have taken all the room that the scheduler looks for.
+// SyncUnassigned processes a claim that names no provisioner yet, because it waits for a node. Its
+// earlier volume is offered right away, because that volume may take up all the capacity that the
+// scheduler is looking for.
 func (r *Rebinder) SyncUnassigned(ctx context.Context, uid types.UID) loop.Result {
 	claim := r.cachedClaim(r.memory.get(uid).name, uid)
 	if claim == nil {
@@ -46,113 +51,130 @@ func (r *Rebinder) SyncUnassigned(ctx context.Context, uid types.UID) loop.Resul
 	return next
 }
 
-// Offer must precede each first attempt to create a volume. If it returns false for provision, the claim gets an
-// earlier volume or waits, and next is the result for its key. class may be nil.
+// Offer must be called before each first attempt to create a volume. If provision is false, the claim
+// gets an earlier volume or waits, and next tells the workqueue when to retry. class may be nil.
 func (r *Rebinder) Offer(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (next loop.Result, provision bool) {
 	if !rebind.Applies(r.reader.Settings, class) || !rebind.IsWaiting(claim) {
 		return loop.Done(), true
 	}
+
 	r.memory.watch(claim)
 	cached := r.cachedRebindFacts(claim, class)
-	// Each claim names its volume for a moment while it is being bound, which must cost no request.
+	// Every claim names its volume for a moment while it is being bound, which must not cost a request.
 	leftToBinder := claim.Spec.VolumeName != "" && rebind.Decide(cached).Action == rebind.Provision
 	if leftToBinder || rebind.AwaitsHandover(r.reader.Settings, claim, class) {
-		return loop.Done(), true // Neither claim is one that Settings.Need gives a new volume.
+		return loop.Done(), true // Settings.Need gives no new volume to a claim in either case.
 	}
+
 	if !r.decidesRebind(cached) {
 		return r.yieldToVolumeNode(cached)
 	}
-	if d, waits := r.memory.readingOf(claim.UID).StillWaits(cached, time.Now()); waits {
-		return r.awaitBinder(claim, d), false
+	if decision, waits := r.memory.readingOf(claim.UID).StillWaits(cached, time.Now()); waits {
+		return r.awaitBinder(claim, decision), false
 	}
 	return r.offerLive(ctx, cached)
 }
 
-// cachedRebindFacts returns the facts as the caches have them, which lack the size and the modes of volumes.
+// cachedRebindFacts returns the input for rebind.Decide as the caches show it. The cached
+// PersistentVolumes lack their size and modes.
 func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) rebind.Facts {
-	f := rebind.Facts{Settings: r.reader.Settings, Claim: claim, Class: class}
-	f.NamespaceCreated = r.memory.get(claim.UID).namespaceCreated
+	facts := rebind.Facts{Settings: r.reader.Settings, Claim: claim, Class: class}
+	facts.NamespaceCreated = r.memory.get(claim.UID).namespaceCreated
 	for _, pv := range r.reader.CachedNamesakes(claim) {
-		f.Volumes = append(f.Volumes, rebind.VolumeOf(r.reader.Settings, pv, class, time.Now()))
+		facts.Volumes = append(facts.Volumes, rebind.VolumeOf(r.reader.Settings, pv, class, time.Now()))
 	}
-	return f
+	return facts
 }
 
-// offerLive is Offer for a claim about which the API server must be asked.
+// offerLive continues Offer with current objects from the API server.
 func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loop.Result, provision bool) {
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	claim, d, err := r.decideRebind(reading, cached.Claim, cached.Class)
+	claim, decision, err := r.decideRebind(reading, cached.Claim, cached.Class)
 	switch {
 	case reading.Err() != nil:
-		return loop.Requeue(), false // the stop has canceled the requests; the next process repeats them
+		return loop.Requeue(), false // A shutdown has canceled the reads. The next process repeats them.
 	case err != nil:
 		return r.rebindFailed(ctx, claim, err), false
 	case !rebind.IsWaiting(claim):
 		return loop.Done(), false
 	}
-	r.memory.update(claim.UID, func(w *watchedClaim) { w.reading = rebind.Reading{At: time.Now(), Cached: cached, Decision: d} })
-	switch d.Action {
+
+	r.memory.update(claim.UID, func(w *watchedClaim) {
+		w.reading = rebind.Reading{At: time.Now(), Cached: cached, Decision: decision}
+	})
+	switch decision.Action {
 	case rebind.Bind:
-		return r.bindEarlier(ctx, claim, d.PV), false
+		return r.bindEarlier(ctx, claim, decision.PV), false
 	case rebind.AwaitHandover, rebind.AwaitRelease, rebind.AwaitBinding:
-		return r.awaitBinder(claim, d), false
+		return r.awaitBinder(claim, decision), false
 	case rebind.AwaitUser:
-		return r.rebindFailed(ctx, claim, d.Cause), false
+		return r.rebindFailed(ctx, claim, decision.Cause), false
 	case rebind.Provision:
+		// The claim gets a new volume, which the code below prepares.
 	}
-	if err := r.passOver(ctx, claim, d.PassedOver); err != nil {
+
+	if err := r.passOver(ctx, claim, decision.PassedOver); err != nil {
 		return r.rebindFailed(ctx, claim, err), false
 	}
-	return loop.Done(), rebind.IsPending(claim) // The cache may not show yet that Kubernetes has chosen a volume.
+	// The cache may not show yet that Kubernetes has chosen a volume, so the live claim decides.
+	return loop.Done(), rebind.IsPending(claim)
 }
 
-// decideRebind decides with the objects of the API server; the caches only tell which volumes to read. It also returns
-// the newest known version of the claim, which is nil only if that is gone and there is no error.
+// decideRebind decides from the objects in the API server, and uses the caches only to learn which
+// volumes to read. It also returns the newest known version of the claim, which is nil only if the
+// claim is gone and there is no error.
 func (r *Rebinder) decideRebind(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
-	f, err := r.readFacts(ctx, claim, class)
+	facts, err := r.readFacts(ctx, claim, class)
 	if err != nil {
 		return claim, rebind.Decision{}, fmt.Errorf("look for the volume of an earlier PVC of this name: %w", err)
 	}
-	f.NamespaceCreated = r.memory.get(claim.UID).namespaceCreated // A claim does not outlast its namespace.
-	d, err := r.reader.DecideRebind(ctx, &f)
-	r.memory.update(claim.UID, func(w *watchedClaim) { w.namespaceCreated = f.NamespaceCreated })
+
+	// A claim doesn't outlast its namespace, so the namespace needs to be read only once.
+	facts.NamespaceCreated = r.memory.get(claim.UID).namespaceCreated
+	decision, err := r.reader.DecideRebind(ctx, &facts)
+	r.memory.update(claim.UID, func(w *watchedClaim) { w.namespaceCreated = facts.NamespaceCreated })
 	switch {
 	case !apierrors.IsForbidden(err):
-		return f.Claim, d, err
-	case d.Action == rebind.Provision: // The claim wants no earlier volume, which is the way out of a missing right.
-		return f.Claim, d, nil
+		return facts.Claim, decision, err
+	case decision.Action == rebind.Provision:
+		// The claim wants no earlier volume, which is how a user gets around the missing permission.
+		return facts.Claim, decision, nil
 	}
-	return f.Claim, d, errNoNamespaceRight(f, err)
+	return facts.Claim, decision, errNoNamespaceRight(facts, err)
 }
 
 // readFacts reads the earlier volumes that matter to the claim, and then the claim.
 func (r *Rebinder) readFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (rebind.Facts, error) {
-	recent := r.UncachedNamesakes(claim) // first: they are forgotten when the cache has them
+	// Ask for these before reading the cache, because they are forgotten once the cache has them.
+	recent := r.UncachedNamesakes(claim)
 	names, err := r.reader.NamesakeNames(ctx, claim)
 	if err != nil {
 		return rebind.Facts{}, err
 	}
 
+	// A claim that is filled from elsewhere, such as a restore, is only warned of the latest
+	// earlier volume. It needn't read the old ones, of which there can be hundreds.
 	if rebind.LeavesEarlierVolumesAlone(claim) && r.reader.Cache.CaughtUp(cluster.PVs) {
 		outdated := rebind.Outdated(r.cachedRebindFacts(claim, class))
 		newest := slices.DeleteFunc(slices.Clone(names), outdated.Has)
-		f, err := r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, newest))
-		if err != nil || f.Claim == nil || rebind.LeavesEarlierVolumesAlone(f.Claim) {
-			return f, err
+		facts, err := r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, newest))
+		if err != nil || facts.Claim == nil || rebind.LeavesEarlierVolumesAlone(facts.Claim) {
+			return facts, err
 		}
 		// The claim has changed since it was cached, so all of its volumes matter.
 	}
 	return r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
 }
 
-// UncachedNamesakes returns the names of PersistentVolumes of earlier claims of this name that the cache may lack.
+// UncachedNamesakes returns the names of the PersistentVolumes that belong to earlier claims with
+// the same name, and that the cache may lack.
 func (r *Rebinder) UncachedNamesakes(claim *corev1.PersistentVolumeClaim) (names []string) {
 	if name := r.memory.uncachedOf(claimstate.NameOf(claim)); name != "" {
 		names = append(names, name)
@@ -160,11 +182,15 @@ func (r *Rebinder) UncachedNamesakes(claim *corev1.PersistentVolumeClaim) (names
 	return append(names, r.states.SavedFor(claimstate.NameOf(claim))...)
 }
 
-// bindEarlier reserves pv for the claim, unless it has changed since it was read. kube-controller-manager does the rest.
-func (r *Rebinder) bindEarlier(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) loop.Result {
+// bindEarlier reserves pv for the claim, unless pv has changed since it was read. The binder does
+// the rest.
+func (r *Rebinder) bindEarlier(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume,
+) loop.Result {
 	if r.reader.OnOtherNode(pv) {
 		return r.awaitVolumeNode(ctx, claim, pv)
 	}
+
 	err := shared.PatchPV(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
 	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
 		r.memory.update(claim.UID, func(w *watchedClaim) { w.given = pv })
@@ -177,41 +203,47 @@ func (r *Rebinder) bindEarlier(ctx context.Context, claim *corev1.PersistentVolu
 	case err != nil:
 		return r.rebindFailed(ctx, claim, err)
 	}
+
 	klog.FromContext(ctx).Info("Reserved the volume of an earlier PVC of the same name",
 		"PV", klog.KObj(pv), "volumeHandle", r.reader.HandleOf(pv))
 	r.metrics.ForgetFailure(claim.UID)
-	d := rebind.Reserved(pv)
-	r.memory.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = d })
-	return r.awaitBinder(claim, d)
+	decision := rebind.Reserved(pv)
+	r.memory.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = decision })
+	return r.awaitBinder(claim, decision)
 }
 
-// awaitBinder waits for kube-controller-manager, and says so if that takes long. A change of the PersistentVolume or
-// the claim queues the claim; the timer is for a watch that is stuck.
-func (r *Rebinder) awaitBinder(claim *corev1.PersistentVolumeClaim, d rebind.Decision) loop.Result {
-	if left := quietRebindWait - r.memory.since(claim.UID, d.Cause.Error()); left > 0 {
+// awaitBinder requeues a claim that waits for the binder, and records an event if the wait is long. A
+// change of the PersistentVolume or the claim queues it sooner. The timer is for a watch that is stuck.
+func (r *Rebinder) awaitBinder(claim *corev1.PersistentVolumeClaim, decision rebind.Decision) loop.Result {
+	if left := quietRebindWait - r.memory.since(claim.UID, decision.Cause.Error()); left > 0 {
 		return loop.RequeueAfter(left)
 	}
-	if event := eventAwaitsVolume(d.Cause); r.memory.firstTime(claim.UID, event.Message) {
+	if event := eventAwaitsVolume(decision.Cause); r.memory.firstTime(claim.UID, event.Message) {
 		r.events.Record(claim, event)
 	}
 	trusted := rebind.CacheTrust - time.Since(r.memory.readingOf(claim.UID).At)
 	return loop.RequeueAfter(max(trusted, time.Second))
 }
 
-// rebindFailed tells why the claim gets neither an earlier volume nor a new one, and returns when to try again.
+// rebindFailed logs and records why the claim gets neither an earlier volume nor a new one, and
+// requeues it with backoff.
 func (r *Rebinder) rebindFailed(ctx context.Context, claim *corev1.PersistentVolumeClaim, err error) loop.Result {
 	// Somebody else has changed or removed an object since it was read, which is no failure of the claim.
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 		klog.FromContext(ctx).V(2).Info("Reconsidering the volume of an earlier PVC", "reason", err.Error())
 		return loop.Requeue()
 	}
-	klog.FromContext(ctx).Error(err, "Cannot provision the PVC", "class", volume.ClassName(claim), "reason", provisioning.ReasonRebind)
+
+	klog.FromContext(ctx).Error(err, "Cannot provision the PVC",
+		"class", volume.ClassName(claim), "reason", provisioning.ReasonRebind)
 	r.metrics.AttemptFailed(claim, provisioning.ReasonRebind)
 	r.events.Record(claim, provisioning.EventFailed(err))
 	return loop.Requeue()
 }
 
-// passOver prepares a claim for a new volume although there are earlier ones.
+// passOver prepares for a claim to get a new volume although it has earlier ones. If the claim has
+// opted out of rebinding, the opt-out is copied to those volumes. It warns of volumes that the user
+// may have expected to get.
 func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeClaim, volumes []rebind.PassedOver) error {
 	for _, v := range volumes {
 		if v.Reason != rebind.ClaimOptsOut {
@@ -225,10 +257,12 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 			return err
 		}
 	}
+
 	for _, v := range rebind.Unexpected(volumes) {
 		r.warnOnce(claim, v.PV, eventPassedOver(v))
 	}
-	// In node deployment, the nodes of the earlier volumes come here too.
+
+	// In node deployment, the nodes of the earlier volumes get here too, but must not count the claim.
 	provisionsHere := r.reader.Node == "" || volume.SelectedNode(claim) == r.reader.Node
 	if len(volumes) > 0 && provisionsHere {
 		r.countPassedOver(claim)
@@ -236,8 +270,11 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 	return nil
 }
 
-// warnOnce records the event unless the claim has had one about pv, and reports whether it did.
-func (r *Rebinder) warnOnce(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event) bool {
+// warnOnce records the event unless the claim has already had one about pv. It reports whether it
+// has recorded the event.
+func (r *Rebinder) warnOnce(
+	claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event,
+) bool {
 	isNew := r.memory.firstTime(claim.UID, "warned of "+pv.Name)
 	if isNew {
 		r.events.Record(claim, event)
@@ -251,45 +288,53 @@ func (r *Rebinder) countPassedOver(claim *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In node deployment
-// only those do that have such a volume, or are about to create a new one.
+// decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In
+// node deployment, a node does so only if it has such a volume or is selected for the claim.
 func (r *Rebinder) decidesRebind(cached rebind.Facts) bool {
 	isHere := func(v rebind.Volume) bool { return !r.reader.OnOtherNode(v.PV) }
-	return r.reader.Node == "" || volume.SelectedNode(cached.Claim) == r.reader.Node || slices.ContainsFunc(cached.Volumes, isHere)
+	return r.reader.Node == "" || volume.SelectedNode(cached.Claim) == r.reader.Node ||
+		slices.ContainsFunc(cached.Volumes, isHere)
 }
 
-// yieldToVolumeNode keeps this node from contending for a claim that is likely to get a volume on another one. That
-// node may be gone, so the wait ends. The node that is then selected decides anew, and tells the user.
-func (r *Rebinder) yieldToVolumeNode(f rebind.Facts) (next loop.Result, provision bool) {
-	if len(f.Volumes) == 0 || rebind.Decide(f).Action == rebind.Provision {
+// yieldToVolumeNode keeps this node from contending for a claim that is likely to get its earlier
+// volume on another node. That node may be gone, so the wait is limited. The node that is then
+// selected decides again, and tells the user.
+func (r *Rebinder) yieldToVolumeNode(facts rebind.Facts) (next loop.Result, provision bool) {
+	if len(facts.Volumes) == 0 || rebind.Decide(facts).Action == rebind.Provision {
 		return loop.Done(), true
 	}
-	if left := volumeNodePriority - r.memory.since(f.Claim.UID, "yield"); left > 0 {
+	if left := volumeNodePriority - r.memory.since(facts.Claim.UID, "yield"); left > 0 {
 		return loop.RequeueAfter(left), false
 	}
 	return loop.Done(), true
 }
 
-// awaitVolumeNode waits until the node of pv gives it to the claim. A claim that is bound to the volume of a lost node
-// would have no way out, so no other node does that.
-func (r *Rebinder) awaitVolumeNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) loop.Result {
+// awaitVolumeNode makes the claim wait until the sidecar on the node of pv reserves pv for it. No
+// other node does that, because a claim that is bound to the volume of a lost node would be stuck.
+func (r *Rebinder) awaitVolumeNode(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume,
+) loop.Result {
 	if left := volumeNodePriority - r.memory.since(claim.UID, pv.Name); left > 0 {
 		return loop.RequeueAfter(left)
 	}
-	return r.rebindFailed(ctx, claim, fmt.Errorf("the PVC is waiting for the sidecar on the node of its earlier volume, %s. Start that sidecar. %s", pv.Name, rebind.FreshVolumeAdvice(claim)))
+	return r.rebindFailed(ctx, claim, fmt.Errorf(
+		"the PVC is waiting for the sidecar on the node of its earlier volume, %s. Start that sidecar. %s",
+		pv.Name, rebind.FreshVolumeAdvice(claim)))
 }
 
-// printsRights follows the name of a missing permission. The name of one of our manifests would not help the user of a chart.
+// printsRights is the advice that follows the name of a missing permission. It doesn't name one of
+// our manifests, which wouldn't help somebody who uses a Helm chart.
 var printsRights = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
 	hint.Command(hint.PrintRights())
 
-func errNoNamespaceRight(f rebind.Facts, err error) error {
+func errNoNamespaceRight(facts rebind.Facts, err error) error {
 	var names []string
-	for _, v := range f.Volumes {
+	for _, v := range facts.Volumes {
 		names = append(names, v.PV.Name)
 	}
 	return fmt.Errorf("the sidecar needs permission to get namespaces. The PVC gets its earlier volume %v only if that is not "+
-		"older than the namespace. %s. %s. The API server returned: %w", names, printsRights, rebind.FreshVolumeAdvice(f.Claim), err)
+		"older than the namespace. %s. %s. The API server returned: %w",
+		names, printsRights, rebind.FreshVolumeAdvice(facts.Claim), err)
 }
 
 func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
@@ -303,24 +348,42 @@ func errPatchRejected(claim *corev1.PersistentVolumeClaim, pv *corev1.Persistent
 }
 
 func eventAwaitsVolume(cause error) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "WaitForEarlierVolume", Message: fmt.Sprintf(
-		"Waiting for the volume of an earlier PVC: %v", cause)}
+	return provisioning.Event{
+		Type:    corev1.EventTypeNormal,
+		Reason:  "WaitForEarlierVolume",
+		Message: fmt.Sprintf("Waiting for the volume of an earlier PVC: %v", cause),
+	}
 }
 
-// The warnings below have the other source, so that many failures before them do not get them dropped as spam.
+// The Warnings below set FromProvisioner, which gives them another event source than failed
+// attempts. Otherwise many earlier failures could get them dropped as spam.
 
 func eventPassedOver(v rebind.PassedOver) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
-		Message: fmt.Sprintf("The PVC gets a new volume. %s", v.Warning())}
+	return provisioning.Event{
+		Type:            corev1.EventTypeWarning,
+		Reason:          "VolumeNotRebound",
+		FromProvisioner: true,
+		Secondary:       true,
+		Message:         fmt.Sprintf("The PVC gets a new volume. %s", v.Warning()),
+	}
 }
 
 func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeNotRebound", FromProvisioner: true, Secondary: true,
+	return provisioning.Event{
+		Type:            corev1.EventTypeWarning,
+		Reason:          "VolumeNotRebound",
+		FromProvisioner: true,
+		Secondary:       true,
 		Message: fmt.Sprintf("The PVC gets a new, empty volume, as requested. The next PVC of this name will find two volumes, "+
-			"unless an administrator annotates PersistentVolume %s with %s=%s before that: %v", pv.Name, wellknown.AnnRebind, rebind.Never, err)}
+			"unless an administrator annotates PersistentVolume %s with %s=%s before that: %v",
+			pv.Name, wellknown.AnnRebind, rebind.Never, err),
+	}
 }
 
 // Circumstances returns what is known about a pending claim that may get an earlier volume.
 func (r *Rebinder) Circumstances(claim types.UID) rebind.Circumstances {
-	return rebind.Circumstances{HasOperation: r.states.HasOperation(claim), NamespaceCreated: r.memory.get(claim).namespaceCreated}
+	return rebind.Circumstances{
+		HasOperation:     r.states.HasOperation(claim),
+		NamespaceCreated: r.memory.get(claim).namespaceCreated,
+	}
 }

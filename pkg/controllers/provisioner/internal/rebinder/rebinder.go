@@ -14,27 +14,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Rebinder gives claims their earlier volumes. Safe for concurrent use.
+// Rebinder gives a recreated PVC the PersistentVolume of an earlier PVC with the same name, instead
+// of a new volume. It runs in the provisioner's workers, and is safe for concurrent use.
 type Rebinder struct {
 	reader   *lookup.Reader
 	pvAccess *cluster.Access
-	waiting  WaitingClaims // nil if the informers don't implement it
-	events   *events.Recorder
-	states   *claimstate.Table
-	claims   *loop.Loop[types.UID]
-	metrics  Metrics
+	// waiting is nil if the informers don't implement WaitingClaims.
+	waiting WaitingClaims
+	events  *events.Recorder
+	states  *claimstate.Table
+	claims  *loop.Loop[types.UID]
+	metrics Metrics
 
 	memory memory
 }
 
 // Metrics are the provisioner's metrics that a Rebinder updates.
 type Metrics struct {
-	Results       *prometheus.CounterVec
+	// Results is the counter that NewResultCounter returns.
+	Results *prometheus.CounterVec
+	// AttemptFailed counts a failed attempt, and marks the claim as failing.
 	AttemptFailed func(*corev1.PersistentVolumeClaim, provisioning.FailureReason)
+	// ForgetFailure removes that mark.
 	ForgetFailure func(claim types.UID)
 }
 
-// New returns a Rebinder that wakes claims through the queue claims. waiting may be nil.
+// New returns a Rebinder that adds claims to the given workqueue. waiting may be nil.
 func New(
 	parts *shared.Parts, waiting WaitingClaims, states *claimstate.Table, claims *loop.Loop[types.UID], metrics Metrics,
 ) *Rebinder {
@@ -52,7 +57,7 @@ func New(
 // Watches reports whether the Rebinder still remembers the claim.
 func (r *Rebinder) Watches(claim types.UID) bool { return r.memory.get(claim).name.Name != "" }
 
-// The values of the label result of the counter of rebinds.
+// These are the values of the label "result" of Metrics.Results.
 const (
 	resultRebound    = "rebound"
 	resultPassedOver = "passed_over"
@@ -61,10 +66,12 @@ const (
 // NewResultCounter returns the counter for Metrics.Results.
 func NewResultCounter() *prometheus.CounterVec {
 	rebinds := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Subsystem: "controller", Name: "persistentvolumeclaim_rebind_total",
-		Help: "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
+		Subsystem: "controller",
+		Name:      "persistentvolumeclaim_rebind_total",
+		Help:      "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
 	}, []string{"result"})
-	rebinds.WithLabelValues(resultRebound) // exported with value 0
+	// Export both series with the value 0.
+	rebinds.WithLabelValues(resultRebound)
 	rebinds.WithLabelValues(resultPassedOver)
 	return rebinds
 }

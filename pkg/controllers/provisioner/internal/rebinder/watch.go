@@ -16,10 +16,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file queues the claims of classes that rebind or have a delete delay.
+// This file has the informer handlers for StorageClasses that keep the volumes of deleted claims,
+// either for a delete delay or to rebind them to a recreated claim with the same name.
 
-// WaitingClaims is implemented by Informers that also find the claims which name no provisioner yet. With any other, a
-// claim gets its earlier volume only when it is handed over to this driver.
+// WaitingClaims is implemented by informers that also find the claims which name no provisioner yet.
+// Without it, a claim gets its earlier volume only once Kubernetes has handed it over to this driver.
 type WaitingClaims interface {
 	OnWaitingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 	WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim
@@ -27,18 +28,21 @@ type WaitingClaims interface {
 
 var _ WaitingClaims = (*cluster.Informers)(nil)
 
-// OnClass queues the pending claims of a class that rebinds, or did so before the change. Until a class
-// rebinds or has a delay, the claims of other drivers cost no handler.
+// OnClass queues the pending claims of a class that rebinds, or did so before the change. The
+// handler for waiting claims also sees the claims of other drivers, so it is registered only once a
+// class rebinds or has a delete delay.
 func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass) {
 	keepsVolumes := rebind.KeepsVolumes(r.reader.Settings, old) || rebind.KeepsVolumes(r.reader.Settings, now)
 	if r.waiting == nil || !keepsVolumes {
 		return
 	}
+
 	r.memory.listening.Do(func() {
 		if _, err := r.waiting.OnWaitingClaim(r.onWaitingClaim); err != nil {
 			klog.FromContext(ctx).V(2).Info("Not watching pending PVCs, the caches have stopped", "reason", err.Error())
 		}
 	})
+
 	if !rebind.Applies(r.reader.Settings, old) && !rebind.Applies(r.reader.Settings, now) {
 		return
 	}
@@ -48,13 +52,14 @@ func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass
 	}
 }
 
-// onWaitingClaim queues a claim that has become Bound, and those that the provisioner leaves out: they name a volume, another
-// node, or no provisioner yet.
+// onWaitingClaim queues a claim that has become Bound. It also queues the waiting claims that the
+// provisioner's own handler skips, because they name a volume, another node, or no provisioner yet.
 func (r *Rebinder) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
 	if now == nil {
 		r.memory.forget(old.UID)
 		return
 	}
+
 	selected := volume.SelectedNode(now)
 	ofOtherNode := r.reader.Node != "" && selected != "" && selected != r.reader.Node
 	switch {
@@ -75,10 +80,10 @@ func (r *Rebinder) onBound(before *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// OnPV queues the claims that may get a PersistentVolume which has changed, or may have waited for it.
+// OnPV queues the claims that may get the changed PersistentVolume, or may have waited for it.
 func (r *Rebinder) OnPV(old, now *corev1.PersistentVolume) {
 	r.memory.forgetReleased(now)
-	if !r.memory.inUse.Load() { // OnClass queues all claims when that changes.
+	if !r.memory.inUse.Load() { // No class rebinds. OnClass queues the claims once one does.
 		return
 	}
 	if isResync := old == now; !isResync {
@@ -99,7 +104,9 @@ func (r *Rebinder) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
 }
 
 func (r *Rebinder) queueRebinding(claim *corev1.PersistentVolumeClaim) {
-	if !r.states.HasOperation(claim.UID) { // An open operation would repeat its call before the end of its backoff.
+	// A claim with an unfinished CreateVolume operation isn't queued, because it would repeat its
+	// call before the end of its backoff.
+	if !r.states.HasOperation(claim.UID) {
 		r.memory.watch(claim)
 		r.claims.Add(claim.UID)
 	}
@@ -109,7 +116,8 @@ func (r *Rebinder) classRebinds(name string) bool {
 	return rebind.Applies(r.reader.Settings, r.reader.Cache.Class(name))
 }
 
-// cachedClaim returns the claim with this name and UID, whichever provisioner it names; nil for none.
+// cachedClaim returns the cached claim with this name and UID, whichever provisioner it names, or
+// nil if there is none.
 func (r *Rebinder) cachedClaim(name types.NamespacedName, uid types.UID) *corev1.PersistentVolumeClaim {
 	if claim := r.reader.Cache.Claim(name.Namespace, name.Name); claim != nil && claim.UID == uid {
 		return claim
@@ -124,8 +132,9 @@ func (r *Rebinder) Forget(uid types.UID) {
 	}
 }
 
-// OnClaimDeleted remembers the PersistentVolume of a deleted claim if the cache lacks their binding. It may just have been
-// saved or bound, and the next claim of that name would otherwise get an empty volume.
+// OnClaimDeleted remembers the PersistentVolume of a deleted claim if the cache doesn't show their
+// binding. It may just have been saved or bound, and the next claim of that name would otherwise
+// get an empty volume.
 func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	if deleted.Spec.VolumeName == "" {
 		return
@@ -133,11 +142,12 @@ func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	pv := r.reader.Cache.PV(deleted.Spec.VolumeName)
 	showsBinding := pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == deleted.UID
 
-	// Whether the class rebinds is not asked: a chart may have removed it with the claim.
+	// Don't check whether the claim's own class rebinds, because a chart may have removed the class
+	// together with the claim.
 	mayBeMissed := r.memory.inUse.Load() && !showsBinding
 	if r.reader.Node != "" {
-		// The cache of a node drops the Bound PVs of other nodes, and doesn't list again when their
-		// class begins to rebind. It is sure to have this one only from its release on.
+		// With --node-deployment, the cache drops the Bound PVs of other nodes, and doesn't list them
+		// again when their class begins to rebind. It is only sure to have this PV once it is Released.
 		class := r.reader.Cache.Class(volume.ClassName(deleted))
 		ofOtherDriver := class != nil && !r.reader.Settings.Serves(class.Provisioner)
 		showsRelease := showsBinding && pv.Status.Phase == corev1.VolumeReleased
