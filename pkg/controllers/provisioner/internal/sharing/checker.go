@@ -12,7 +12,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Checker compares the volume of a claim with all others. Safe for concurrent use.
+// Checker determines whether the volume of a claim may have somebody else's data, which can happen
+// if a driver returns the same handle or directory for several requests. It compares the volume
+// with existing PersistentVolumes, and with volumes that are being created or deleted. It is safe
+// for concurrent use.
 type Checker struct {
 	reader    *lookup.Reader
 	events    *events.Recorder
@@ -22,7 +25,7 @@ type Checker struct {
 	machine   provisioning.Machine
 }
 
-// New returns a Checker that wakes claims through the queue claims.
+// New returns a Checker that adds claims to the given workqueue when they should be retried.
 func New(
 	parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID],
 	tracker *deletions.Tracker, machine provisioning.Machine,

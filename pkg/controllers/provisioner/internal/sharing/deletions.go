@@ -18,28 +18,30 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file keeps a claim from getting a volume that is being deleted. A request can tell the directory
-// of its volume, but only a response tells the handle. From then on, both are treated alike.
+// This file keeps a claim from getting a volume that is being deleted, which can happen if a driver
+// reuses directories or handles. The directory can be known from the CreateVolume request, but the
+// handle is only known from a response. Once known, both are treated alike.
 
 // overlapRetry is the longest wait of a claim whose call has overlapped a deletion. Its backoff may be
-// much longer, and the next call can't overlap one, because the deleter now knows the handle.
+// much longer, and the next call can't overlap a deletion, because the deleter now knows the handle.
 const overlapRetry = time.Second
 
-// MayCreate reports whether the next call of the operation may be sent, because the driver is not
-// known to be deleting its volume. If not, the claim is queued when that may have changed. From here
-// on, the state of the claim keeps the deleter from beginning a deletion.
+// MayCreate reports whether the claim's next CreateVolume call may be sent. The call must wait
+// while the driver may be deleting its volume, and the claim is queued when that may be over. From
+// this point on, the state of the claim keeps the deleter from beginning such a deletion.
 func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeClaim, plan *provisioning.Plan) bool {
-	v := claimstate.RequestedVolume(plan)
-	v.Handle = c.states.VolumeOf(claim.UID).Handle
+	requested := claimstate.RequestedVolume(plan)
+	requested.Handle = c.states.VolumeOf(claim.UID).Handle
 
 	reading, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	doomed, err := c.awaitDeletion(reading, plan, v, c.deletions.MayInherit())
+	doomed, err := c.awaitDeletion(reading, plan, requested, c.deletions.MayInherit())
 	switch {
 	case err == nil && doomed == "":
 		return true
 	case err == nil:
-		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same data", "PV", klog.KRef("", doomed))
+		klog.FromContext(ctx).V(2).Info("Waiting for the deletion of a volume with the same data",
+			"PV", klog.KRef("", doomed))
 		c.events.Record(claim, eventAwaitsDeletion(c.reader.Cache.PV(doomed)))
 	case reading.Err() == nil:
 		klog.FromContext(ctx).Error(err, "Cannot read whether the volume is being deleted, trying again")
@@ -50,11 +52,14 @@ func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeC
 
 // CheckNotDeleted returns an error if the driver may be deleting the volume that it has just returned,
 // or may have deleted it during the call. The request must then be repeated.
-func (c *Checker) CheckNotDeleted(ctx context.Context, plan *provisioning.Plan, call *deletions.Creation, handle string) error {
+func (c *Checker) CheckNotDeleted(
+	ctx context.Context, plan *provisioning.Plan, call *deletions.Creation, handle string,
+) error {
 	if handle == "" {
 		return nil
 	}
-	// The deleter is shown the handle first, so that at least one of the two sees the other.
+	// Publish the handle before looking for deletions, so that either the deleter sees this call,
+	// or this call sees the deletion.
 	c.states.SetHandle(plan.Claim.UID, handle)
 	doomed, err := c.awaitDeletion(ctx, plan, provisioning.Volume{Handle: handle}, call.MayInherit())
 
@@ -63,15 +68,19 @@ func (c *Checker) CheckNotDeleted(ctx context.Context, plan *provisioning.Plan, 
 		err = fmt.Errorf("read whether volume %q is being deleted: %w", handle, err)
 	case doomed != "", call.Overlaps(handle):
 		c.claims.AddAfter(plan.Claim.UID, overlapRetry)
-		err = fmt.Errorf("the driver returned volume %q while it may have been deleting it, so the request is repeated afterwards", handle)
-	case c.wasRemovedDuringCall(plan, handle) && c.nameMayCollide(plan): // Another process may have made that call.
-		err = fmt.Errorf("volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle)
+		err = fmt.Errorf(
+			"the driver returned volume %q while it may have been deleting it, so the request is repeated afterwards", handle)
+	case c.wasRemovedDuringCall(plan, handle) && c.nameMayCollide(plan):
+		// Another process may have called DeleteVolume for that PersistentVolume.
+		err = fmt.Errorf(
+			"volume %q was deleted with another PersistentVolume during the call, so the request is repeated", handle)
 	}
 	return outcome.With(outcome.Background, err)
 }
 
-// awaitDeletion returns the name of a volume that has the data of v and may be being deleted, or "".
-// It doesn't block, but has the claim queued when that deletion may be over.
+// awaitDeletion returns the name of a volume that has the data of v and that the driver may be
+// deleting, or "". It doesn't block, but has the claim queued when that deletion may be over.
+// mayInherit means that the driver may still be working on a call of an earlier process.
 func (c *Checker) awaitDeletion(
 	ctx context.Context, plan *provisioning.Plan, v provisioning.Volume, mayInherit bool,
 ) (_ string, err error) {
@@ -94,21 +103,25 @@ func (c *Checker) awaitDeletion(
 // process may have called DeleteVolume.
 func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	released, err := c.reader.CurrentReleasedSharing(ctx, v)
-	due := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
+	deletable := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
 		hasSameData := other.Handle == v.Handle || other.Directory.Same(v.Directory)
 		return other.Delayed || !c.reader.Settings.OursPV(other.PV) || !hasSameData
 	})
-	if err != nil || len(due) == 0 {
+	if err != nil || len(deletable) == 0 {
 		return nil, err
 	}
 
 	sharing, err := c.reader.CurrentSharing(ctx, v)
-	// Only the last volume of a directory calls the driver. The others hand it over, and hold back no claim.
-	return slices.DeleteFunc(due, func(doomed provisioning.Volume) bool { return !guard.IsLast(doomed, sharing) }), err
+	// Only the last volume of a directory gets a DeleteVolume call. The others leave the directory
+	// to that volume, so no claim needs to wait for them.
+	return slices.DeleteFunc(deletable, func(doomed provisioning.Volume) bool {
+		return !guard.IsLast(doomed, sharing)
+	}), err
 }
 
-// mayBeReused reports whether anything suggests that another PersistentVolume has the data of v. After
-// a takeover, finding that one can take a list of all, which an ordinary claim must not wait for.
+// mayBeReused reports whether anything suggests that another PersistentVolume has the data of v.
+// After a change of leader, finding that one can require listing all PersistentVolumes, which an
+// ordinary claim must not wait for.
 func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bool {
 	if v.Directory.Known || v.Handle == "" {
 		return v.Directory.Known
@@ -116,7 +129,8 @@ func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bo
 	return len(c.reader.PVsByHandle(v.Handle)) > 0 || provisioning.MayBeOlder(plan.Request, v.Handle)
 }
 
-// eventAwaitsDeletion names doomed unless that is nil, as it is for a volume of the provisioner's cleanup.
+// eventAwaitsDeletion returns the event for a claim that waits for the deletion of doomed. doomed
+// is nil if the provisioner is cleaning up a volume that has no PersistentVolume.
 func eventAwaitsDeletion(doomed *corev1.PersistentVolume) provisioning.Event {
 	event := provisioning.Event{
 		Type:    corev1.EventTypeNormal,

@@ -14,7 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file finds the other volumes that may have the data of a volume.
+// This file finds the holders of a volume's data: other volumes with the same handle or directory,
+// which either have a PersistentVolume or are about to get one.
 
 // Upcoming returns the volumes of other claims that may have the data of v, and that have no cached
 // PersistentVolume yet.
@@ -22,23 +23,26 @@ func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisionin
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
-// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is being saved. A claim
-// that itself waits for a deletion must let that go first, also while it looks whether the wait is over.
+// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is
+// being saved.
 func (c *Checker) isUpcoming(other claimstate.Volume) bool {
+	// A claim that is itself waiting for a deletion must not block that deletion, not even while it
+	// checks whether its wait is over.
 	if isReturned := other.Rank != 0; !isReturned && c.deletions.IsWaiting(other.UID) {
 		return false
 	}
+
 	open, isOpen := other.State.(provisioning.Uncertain)
 	if !isOpen {
 		return true
 	}
-	// An open operation may fail until another volume is deleted, so it counts only until its last unanswered call has
-	// settled.
+	// The claim is between two calls, and may keep failing until another volume is deleted. So it
+	// counts only until its last unanswered call can be assumed to have ended in the driver.
 	return open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
 }
 
-// volumesSharing returns the volumes of other claims that may have the data of v, that the cache has no
-// PersistentVolume for, and for which counts returns true.
+// volumesSharing returns the volumes of other claims that may have the data of v and for which
+// counts returns true. It leaves out the saved volumes whose PersistentVolume is in the cache.
 func (c *Checker) volumesSharing(
 	v provisioning.Volume, claim types.UID, counts func(claimstate.Volume) bool,
 ) (sharing []provisioning.Volume) {
@@ -53,44 +57,48 @@ func (c *Checker) volumesSharing(
 	return sharing
 }
 
-// VolumeOf returns the volume with that handle, which the driver has returned for the plan and which has no
-// PersistentVolume.
+// VolumeOf describes the volume with the handle, which the driver has returned for the plan and
+// which has no PersistentVolume.
 func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
 	v := claimstate.RequestedVolume(plan)
 	v.Handle = handle
-	// The PersistentVolume that was built from the driver's answer tells more about the directory than the request.
+	// The PersistentVolume that was built from the driver's response says more about the directory
+	// than the request does.
 	if unsaved, ok := c.states.Get(plan.Claim.UID).(provisioning.Unsaved); ok {
 		v.Directory = directory.OfPV(unsaved.PV)
 	}
 	return v
 }
 
-// CheckUnused returns an error if a volume that was created for the claim may have data that somebody needs, or if
-// that is unknown.
+// CheckUnused returns an error if doomed, a volume that was created for the claim and is about to
+// be deleted, may have data that somebody needs. It also returns an error if that is unknown.
 func (c *Checker) CheckUnused(ctx context.Context, doomed provisioning.Volume, claim types.UID) error {
 	var saved []provisioning.Volume
 	upcoming := c.Upcoming(doomed, claim)
-	pv, err := c.reader.PV(ctx, doomed.Name) // another process may just have saved it
+	pv, err := c.reader.PV(ctx, doomed.Name) // Another process may just have saved it.
 	if err != nil {
 		return err
 	}
 	if c.reader.Instance().Owns(pv) {
 		saved = append(saved, c.reader.VolumeOf(pv))
 	}
+
 	if err := provisioning.CheckUnused(doomed, slices.Concat(upcoming, saved)); err != nil {
 		return err
 	}
 	return c.reader.CheckVolumeUnused(ctx, doomed)
 }
 
-// dataHolder is a PersistentVolume that may have the data of a volume. The zero value is none.
+// dataHolder is a PersistentVolume that may have the data of a volume. The zero value means that
+// there is none.
 type dataHolder struct {
-	pvName  string
+	pvName string
+	// certain is false if it is doubtful whether the PersistentVolume holds that data.
 	certain bool
 }
 
-// holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume.
-// It only spares a report or shortens a pause, so what can't be read counts as no holder.
+// holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume. A
+// holder only avoids a report to the administrator or shortens a pause, so read errors are ignored.
 func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, handle string) dataHolder {
 	if name, _ := c.holderOf(ctx, plan, handle); name != "" {
 		return dataHolder{pvName: name, certain: true}
@@ -108,7 +116,8 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 	return doubtful
 }
 
-// holderOf returns the PersistentVolume, saved or about to be, with which another claim has the volume; empty for none.
+// holderOf returns the name of another claim's PersistentVolume that has the handle, or "" if there is
+// none. That includes a PersistentVolume that is about to be saved, if its volume was ready first.
 func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
 	own := c.states.VolumeOf(plan.Claim.UID)
 	cameFirst := func(other claimstate.Volume) bool {
@@ -119,29 +128,32 @@ func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle 
 	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, plan.Claim.UID, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil
 	}
-	isAnothers := func(pv *corev1.PersistentVolume) bool {
+
+	isOfOtherClaim := func(pv *corev1.PersistentVolume) bool {
 		return pv.Name != own.Name && !c.reader.Settings.IsVolumeOf(pv, plan.Claim.UID, "", c.reader.Translator)
 	}
-	// The cache counts even if it is out of date: the volume may then have been deleted since the driver returned it.
+	// A cached PersistentVolume counts even if it no longer exists, because the volume may then
+	// have been deleted since the driver returned it.
 	pvs := c.reader.PVsByHandle(handle)
-	if !slices.ContainsFunc(pvs, isAnothers) {
+	if !slices.ContainsFunc(pvs, isOfOtherClaim) {
 		var err error
 		if pvs, err = c.reader.OtherPVs(ctx, handle, own.Name); err != nil {
 			return "", err
 		}
 	}
-	if i := slices.IndexFunc(pvs, isAnothers); i >= 0 {
+	if i := slices.IndexFunc(pvs, isOfOtherClaim); i >= 0 {
 		return pvs[i].Name, nil
 	}
 	return "", nil
 }
 
-// wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the call began.
+// wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the
+// CreateVolume call began.
 func (c *Checker) wasRemovedDuringCall(plan *provisioning.Plan, handle string) bool {
 	return slices.Contains(c.states.VolumeOf(plan.Claim.UID).Removed, handle)
 }
 
-// OnPVRemoved queues the claims that were refused the volume of pv.
+// OnPVRemoved queues the claims that couldn't have their volume because pv had it.
 func (c *Checker) OnPVRemoved(pv *corev1.PersistentVolume) {
 	for _, claim := range c.states.NoteRemoved(pv.Name, c.reader.HandleOf(pv)) {
 		c.claims.Add(claim)

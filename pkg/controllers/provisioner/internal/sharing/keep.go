@@ -13,11 +13,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file ends the operations whose volume guard.Leftover keeps. It deletes nothing, and only
-// decides what the user is told and when the claim is retried.
+// This file handles leftovers that must be kept. A leftover is a volume that CreateVolume has
+// returned but that won't be bound to its claim, and guard.Leftover keeps it if it may hold
+// somebody's data. The functions here return the state machine's input that ends the operation.
+// They delete nothing, and only decide what the user is told and when the claim is retried.
 
-// KeepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported, unless a
-// PersistentVolume is known to have its data.
+// KeepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported to the
+// administrator, unless a PersistentVolume is known to have its data.
 func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) provisioning.Input {
 	plan := leftover.Operation.Plan
 	logKept(ctx, leftover)
@@ -31,7 +33,8 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) pro
 	}
 }
 
-// LeaveTo ends an operation whose claim doesn't need the volume, and whose data that PersistentVolume has.
+// LeaveTo ends an operation whose claim doesn't need the volume, and leaves the data to the named
+// PersistentVolume.
 func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 	if !c.isSpent(pvName) {
 		return provisioning.VolumeInUse{Err: provisioning.InUseBy(pvName, handle)}
@@ -42,15 +45,14 @@ func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 }
 
 // isSpent reports whether a PersistentVolume only awaits its removal. If a call has recreated its
-// volume, nothing would ever delete that, so it can't take the place of a report.
+// volume, nothing would ever delete that volume, so it has to be reported.
 func (c *Checker) isSpent(pvName string) bool {
 	pv := c.reader.Cache.PV(pvName)
 	return pv != nil && (c.deletions.HasErased(pv.UID) || guard.HasGivenUp(pv))
 }
 
-// KeepUnlessSaved is KeepUnneeded for an orphaned operation that was about to save its
-// PersistentVolume. An earlier attempt or another process may have saved it already, and then its
-// reclaim policy applies.
+// KeepUnlessSaved is like KeepUnneeded, for an operation that was about to save its PersistentVolume.
+// An earlier attempt or another process may have saved it already, and then its reclaim policy applies.
 func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) provisioning.Input {
 	const orphaned = true
 	live, err := c.reader.PV(ctx, s.PV.Name)
@@ -64,14 +66,16 @@ func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) p
 }
 
 // KeepUnusable ends an operation whose volume doesn't fit its request. A claim that still needs a
-// volume gets a Warning, and pauses as it does after an invalid request.
-// The caller must make the report, if there is one, before the operation ends.
+// volume gets a Warning, and pauses as it does after an invalid request. If report isn't nil, the
+// caller must make that report before the operation ends.
 func (c *Checker) KeepUnusable(
 	ctx context.Context, leftover guard.Leftover, standing provisioning.Standing,
 ) (in provisioning.Input, report *provisioning.Report) {
 	plan := leftover.Operation.Plan
 	fate := leftover.Judge()
-	if standing == provisioning.Orphaned && fate != guard.KeepImported { // The machine has a report of its own for an imported volume.
+	// Orphaned means that the claim no longer needs the volume. An imported volume is an exception
+	// here, because the state machine has its own report for it.
+	if standing == provisioning.Orphaned && fate != guard.KeepImported {
 		return c.KeepUnneeded(ctx, leftover), nil
 	}
 	logKept(ctx, leftover)
@@ -80,7 +84,8 @@ func (c *Checker) KeepUnusable(
 	warning := unusableWarning(leftover, holder)
 	switch fate {
 	case guard.KeepTruncated:
-		// Without a holder, an unanswered call of this operation has probably created the volume.
+		// If no PersistentVolume is known to have the volume, an earlier call of this operation
+		// that got no answer has probably created it.
 		if leftover.Operation.Progress.Open && !holder.certain {
 			report = c.reportKept(leftover)
 		}
@@ -98,6 +103,8 @@ func (c *Checker) KeepUnusable(
 			report = c.reportKept(leftover)
 		}
 	case guard.KeepImported, guard.Erase:
+		// The state machine reports an imported volume itself, and callers don't pass a volume to
+		// erase.
 	}
 
 	if standing == provisioning.Orphaned { // A deleted claim is not retried, so it doesn't have to pause.
@@ -132,14 +139,14 @@ func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
 	return fmt.Errorf("%w; %s: %s", leftover.Flaw, leftover.Explain(), advice)
 }
 
-// withhold returns the input that ends an operation without saving or deleting its volume. The claim is
-// retried with the normal backoff.
+// withhold returns the input that ends an operation without saving or deleting its volume. The
+// claim is retried with the normal backoff.
 func withhold(cause error) provisioning.VolumeInUse {
 	return provisioning.VolumeInUse{Err: outcome.With(outcome.Failed, cause)}
 }
 
-// withholdAndPause is withhold for a claim that pauses before it is retried. If holder names a
-// PersistentVolume, the pause ends as soon as that is gone.
+// withholdAndPause is like withhold, but the claim pauses before it is retried. If holder names a
+// PersistentVolume, the pause ends as soon as that PersistentVolume is gone.
 func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause error) provisioning.VolumeInUse {
 	c.states.SetHolder(plan.Claim.UID, holder)
 	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
@@ -147,10 +154,12 @@ func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause
 
 func logKept(ctx context.Context, leftover guard.Leftover) {
 	klog.FromContext(ctx).V(2).Info("Keeping a volume that gets no PersistentVolume",
-		"PV", klog.KRef("", leftover.Operation.Plan.VolumeName()), "volumeHandle", leftover.Handle, "reason", leftover.Explain())
+		"PV", klog.KRef("", leftover.Operation.Plan.VolumeName()), "volumeHandle", leftover.Handle,
+		"reason", leftover.Explain())
 }
 
-// EndOfOrphan returns the input that ends an orphaned operation whose request must not be repeated; nil if it may be.
+// EndOfOrphan is for an operation whose claim no longer needs the volume. It returns the input that
+// ends the operation if its request must not be repeated, and otherwise nil.
 func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle

@@ -16,15 +16,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// Limiter limits the concurrent CreateVolume calls for each data source (--max-creates-per-source).
-// Safe for concurrent use.
+// Limiter limits the concurrent CreateVolume calls that clone one claim or restore one snapshot
+// (--max-creates-per-source). It is safe for concurrent use.
 type Limiter struct {
-	seating  *seating // nil for no limit
+	// seating does the bookkeeping. It is nil if there is no limit.
+	seating  *seating
 	claims   *loop.Loop[types.UID]
 	retryMax time.Duration
 }
 
-// NewLimiter returns a Limiter that wakes claims through the queue claims. A limit of 0 means none.
+// NewLimiter returns a Limiter that adds a claim to the given workqueue when it is its turn. A
+// limit of 0 means no limit.
 func NewLimiter(parts *shared.Parts, limit int, claims *loop.Loop[types.UID]) (*Limiter, error) {
 	l := &Limiter{seating: newSeating(limit, claims.Add), claims: claims, retryMax: parts.RetryMax}
 	if l.seating == nil || parts.Registerer == nil {
@@ -37,8 +39,8 @@ func NewLimiter(parts *shared.Parts, limit int, claims *loop.Loop[types.UID]) (*
 	}, func() float64 { return float64(l.Waiting()) }))
 }
 
-// Acquire reports whether the limit allows the next call of the operation now. If not, the claim is
-// queued when it does.
+// Acquire reports whether the limit allows the claim's next call now. If it doesn't, the claim is
+// queued when it is its turn.
 func (l *Limiter) Acquire(ctx context.Context, claim *corev1.PersistentVolumeClaim, op provisioning.Operation) bool {
 	key := source.Key(claim)
 	if l.seating.tryAcquire(claim.UID, key, op.Calls.Unanswered) {
@@ -51,21 +53,24 @@ func (l *Limiter) Acquire(ctx context.Context, claim *corev1.PersistentVolumeCla
 
 // Release undoes Acquire. A claim that waits for its turn loses its place.
 func (l *Limiter) Release(claim types.UID, op provisioning.Operation) {
-	// An operation counts as busy for at most RetryMax, so that a driver which never finishes it does not block other
-	// claims.
+	// If the driver has answered that it is still working on the volume, the operation is busy, and
+	// keeps counting against the limit. That lasts at most RetryMax, so that a driver which never
+	// finishes doesn't block other claims.
 	busyFor := time.Until(op.BusySince.Add(l.retryMax))
 	l.seating.release(claim, busyFor > 0)
 	if busyFor > 0 && l.seating != nil && op.Plan.Source.Kind != source.None {
-		l.claims.AddAfter(claim, busyFor) // Its backoff may be longer.
+		// Process the claim again when it stops counting, because its backoff may be longer.
+		l.claims.AddAfter(claim, busyFor)
 	}
 }
 
-// MarkBusy counts the operation of an earlier process, which the driver may still be working on.
+// MarkBusy counts an operation of an earlier process against the limit, because the driver may
+// still be working on it.
 func (l *Limiter) MarkBusy(claim *corev1.PersistentVolumeClaim) {
 	l.seating.markBusy(claim.UID, source.Key(claim))
 }
 
-// Drain must be called when the queue of claims stops.
+// Drain drops all claims except those with a running call. It must be called when the workqueue stops.
 func (l *Limiter) Drain() { l.seating.drain() }
 
 // Waiting returns the number of claims that wait for their turn. The Limiter must have a limit.

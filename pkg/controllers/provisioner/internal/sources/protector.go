@@ -29,30 +29,35 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// recheckProtected is the time after which a snapshot that got the finalizer is checked for users. Its claim may have
-// been deleted before, and then no event follows.
+// recheckProtected is the delay after which a snapshot that got the finalizer is checked for claims
+// that still need it. The claim may have been deleted before the finalizer was added, and then no
+// event follows.
 const recheckProtected = 5 * time.Second
 
-// Protector adds a finalizer to the sources of clones and restores, and removes it from snapshots that no claim needs any
-// more. The controllers cloneprotect and snapshotprotect remove it from claims, and from snapshots that this process
-// does not know of. Safe for concurrent use.
+// Protector adds a finalizer to the PVC or VolumeSnapshot that a new volume is copied from, and removes
+// it from snapshots that no claim needs any more. The controller cloneprotect removes it from PVCs, and
+// snapshotprotect from snapshots that this process doesn't know of. It is safe for concurrent use.
 type Protector struct {
 	client    kubernetes.Interface
 	snapshots snapclientset.Interface
 	cache     lookup.Cache
 	settings  provisioning.Settings
-	node      string // empty in central mode
+	// node is empty unless the sidecar runs on every node (--node-deployment).
+	node string
 
+	// users finds the claims that hold a snapshot, which means that they still need it.
 	users protection.Users
-	queue *loop.Loop[types.NamespacedName] // snapshots that lose their finalizer
+	// queue has the snapshots whose finalizer may have to be removed.
+	queue *loop.Loop[types.NamespacedName]
 	// HasVolume reports whether the claim has a PersistentVolume.
 	HasVolume func(claim *corev1.PersistentVolumeClaim) bool
 	// claimByUID returns nil if the cache has no such claim.
 	claimByUID func(uid types.UID) *corev1.PersistentVolumeClaim
 
 	mu sync.Mutex
-	// due has the snapshots that lose their finalizer when nothing holds them. The UID is that of a plan. It is empty if
-	// the snapshot was not read yet, and may belong to another driver.
+	// due has the snapshots that lose their finalizer as soon as no claim holds them. The value is
+	// the snapshot's UID from a plan. It is empty if the snapshot hasn't been read yet, and may
+	// therefore belong to another driver.
 	due map[types.NamespacedName]types.UID
 }
 
@@ -62,7 +67,7 @@ type Claims interface {
 	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 }
 
-// waitingIndex is implemented by Claims that can skip the Bound users of a source.
+// waitingIndex is implemented by a Claims cache that can leave out the Bound claims of a data source.
 type waitingIndex interface {
 	WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 }
@@ -82,7 +87,7 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 		claimByUID: claims.ClaimByUID,
 	}
 	s.HasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
-		_, saved := states.Get(claim.UID).(provisioning.Saved) // not bound yet
+		_, saved := states.Get(claim.UID).(provisioning.Saved) // The claim may not be bound yet.
 		return claim.Spec.VolumeName != "" || saved || parts.Reader.ProvisionedPV(claim) != nil
 	}
 
@@ -99,9 +104,13 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 	if parts.Reader.Settings.CrossNamespace {
 		s.users.Grants = parts.Reader.Cache.Grants
 	}
+
 	var err error
 	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "snapshotprotection", Workers: 1, RetryStart: parts.RetryStart, RetryMax: parts.RetryMax,
+		Name:       "snapshotprotection",
+		Workers:    1,
+		RetryStart: parts.RetryStart,
+		RetryMax:   parts.RetryMax,
 	})
 	return s, err
 }
@@ -109,8 +118,9 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 // Run removes finalizers from snapshots until stop ends.
 func (s *Protector) Run(stop, work context.Context) { s.queue.Run(stop, work, s.sync) }
 
-// Protect adds the finalizer to the source of the plan. asRead is the source snapshot if it was just read, otherwise
-// nil. For an outstanding operation it returns no error: the operation must continue even if its source is deleted.
+// Protect adds the finalizer to the plan's data source. asRead is the source snapshot if it was
+// just read, and otherwise nil. outstanding means that an earlier call may have created the volume.
+// Protect then returns no error, because the operation must continue even if its source is deleted.
 func (s *Protector) Protect(
 	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
 ) error {
@@ -123,20 +133,25 @@ func (s *Protector) Protect(
 	case source.Claim:
 		err = s.protectClaim(ctx, name, plan.SourceUID)
 	case source.Snapshot:
-		// An orphan holds no snapshot, so its replay must not add the finalizer again.
+		// A claim that is bound or deleted holds no snapshot, so repeating its request must not add
+		// the finalizer again.
 		if outstanding && claimstate.IsBoundOrDeleted(s.claimByUID(plan.Claim.UID)) {
 			return nil
 		}
+
 		err = s.protectSnapshot(ctx, name, plan.SourceUID, asRead)
 		if apierrors.IsForbidden(err) {
-			klog.FromContext(ctx).Info("Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io", "VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
+			klog.FromContext(ctx).Info(
+				"Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io",
+				"VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
 			return nil
 		}
-		if !errors.Is(err, cluster.ErrGone) { // a write that failed may have taken effect
+		if !errors.Is(err, cluster.ErrGone) { // Even a write that failed may have taken effect.
 			s.setDue(name, plan.SourceUID)
 			s.queue.AddAfter(name, recheckProtected)
 		}
 	}
+
 	if err == nil || outstanding {
 		return nil
 	}
@@ -144,12 +159,14 @@ func (s *Protector) Protect(
 }
 
 func (s *Protector) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
-	// The cache does not count for a source that is being deleted: that may just have lost the finalizer.
+	// Skip the write if the cache shows the finalizer. The cache isn't trusted for a source that is
+	// being deleted, because that may just have lost the finalizer.
 	cached := s.cache.Claim(name.Namespace, name.Name)
 	if cached != nil && cached.UID == uid && cached.DeletionTimestamp == nil &&
 		slices.Contains(cached.Finalizers, wellknown.FinalizerCloneSource) {
 		return nil
 	}
+
 	_, err := cluster.UpdateClaim(ctx, s.client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerCloneSource)
 		return changed
@@ -157,13 +174,15 @@ func (s *Protector) protectClaim(ctx context.Context, name types.NamespacedName,
 	return err
 }
 
-// protectSnapshot updates asRead. It reads the snapshot again only if asRead is nil or the update conflicts.
+// protectSnapshot adds the finalizer by updating asRead. It reads the snapshot again only if asRead
+// is nil or the update conflicts.
 func (s *Protector) protectSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID, asRead *snapv1.VolumeSnapshot,
 ) error {
 	if asRead != nil {
 		finalizers, changed := cluster.AddFinalizer(asRead.Finalizers, wellknown.FinalizerSnapshotSource)
-		// A snapshot that is being deleted can get no finalizer. The plan has found that it may be restored all the same.
+		// A snapshot that is being deleted can't get a new finalizer. Planning has already found
+		// that it may be restored anyway.
 		if !changed || asRead.DeletionTimestamp != nil {
 			return nil
 		}
@@ -174,6 +193,7 @@ func (s *Protector) protectSnapshot(
 			return err
 		}
 	}
+
 	var tooLate bool
 	_, err := cluster.UpdateSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
@@ -181,12 +201,13 @@ func (s *Protector) protectSnapshot(
 		return changed && !tooLate
 	})
 	if err == nil && tooLate {
-		return errors.New("its deletion has just begun") // the next plan decides whether it may still be restored
+		return errors.New("its deletion has just begun") // The next plan decides whether it can still be restored.
 	}
 	return err
 }
 
-// Release removes the finalizer from the source of the plan if that is a snapshot, as soon as no other claim needs it.
+// Release removes the finalizer from the plan's data source if that is a snapshot, as soon as no
+// other claim needs it.
 func (s *Protector) Release(ctx context.Context, plan *provisioning.Plan) {
 	if plan.Source.Kind != source.Snapshot {
 		return
@@ -212,6 +233,7 @@ func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Re
 	if !due {
 		return loop.Done()
 	}
+
 	hold, err := s.releaseSnapshot(ctx, name, uid)
 	switch {
 	case err != nil:
@@ -221,15 +243,18 @@ func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Re
 			return loop.Requeue()
 		}
 	case hold.Claim != nil:
-		return loop.Done() // OnClaim queues the snapshot again
+		return loop.Done() // OnClaim queues the snapshot again.
 	}
+
+	// Either nothing is left to do, or the sidecar has no permission to remove the finalizer.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.due, name)
 	return loop.Done()
 }
 
-// releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request while a claim does.
+// releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request
+// while a claim holds it.
 func (s *Protector) releaseSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID,
 ) (protection.Hold, error) {
@@ -238,7 +263,7 @@ func (s *Protector) releaseSnapshot(
 	}
 	return s.users.ReleaseSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
 		if uid != "" {
-			return true, nil // the plan has checked the driver
+			return true, nil // Planning has already checked that the snapshot belongs to this driver.
 		}
 		return protection.OwnsContent(ctx, s.snapshots, s.settings.Driver, protection.ContentName(live))
 	})
@@ -254,6 +279,8 @@ func (s *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
 		return
 	}
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+
+	// The claim has given up on its restore if it goes away without a volume.
 	abandoned := s.restores(old) && !s.HasVolume(old)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -261,7 +288,7 @@ func (s *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
 		if !abandoned {
 			return
 		}
-		s.due[name] = "" // an earlier process may have added the finalizer
+		s.due[name] = "" // An earlier process may have added the finalizer.
 	}
 	s.queue.Add(name)
 }

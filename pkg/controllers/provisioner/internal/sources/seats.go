@@ -8,38 +8,47 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// seating limits the number of concurrent CreateVolume calls with the same key: calls for volumes from one source
-// (--max-creates-per-source). A claim over the limit waits in a queue and occupies no worker. When a seat becomes
-// free, it is reserved for the first claim in the queue, and wake is called for that claim.
+// seating limits the number of concurrent CreateVolume calls with the same key, which identifies a
+// data source (--max-creates-per-source). Each call needs one of the key's seats. A claim over the
+// limit waits in a queue and occupies no worker. When a seat becomes free, it is reserved for the
+// first claim in the queue, and wake is called for that claim.
 //
 //	tryAcquire ──▶ has a seat ── release ──▶ removed, or busy
 //	  │                 ▲
 //	  └── waits ────────┘  retries before first calls
 //
-// A driver may continue to copy data between two calls of one operation. Such an operation is busy, and counts against
-// the limit for first calls as if its call were running. It does not count for retries: they wait only for running
-// calls, which have a deadline, so no retry waits forever.
+// A driver may continue to copy data between two calls for one claim. Such a claim is busy, and
+// counts against the limit for first calls as if its call were running. It doesn't count against
+// retries, which wait only for running calls. Those have a deadline, so no retry waits forever.
 //
-// A nil *seating has no limit. Safe for concurrent use.
+// A nil *seating has no limit. It is safe for concurrent use.
 type seating struct {
 	limit int
-	wake  func(types.UID) // called without mu
+	// wake is called without holding mu.
+	wake func(types.UID)
 
-	mu       sync.Mutex
-	keys     map[string]*keyState // only keys that a claim has
-	keyOf    map[types.UID]string // claim → its key
-	draining bool                 // claims are not queued any more
+	mu sync.Mutex
+	// keys has an entry for each key that a claim is using, and keyOf maps each such claim to its key.
+	keys  map[string]*keyState
+	keyOf map[types.UID]string
+	// draining means that the workqueue has stopped, so claims no longer wait for a seat.
+	draining bool
 }
 
-// keyState has the claims with one key. Each claim is in only one of the fields.
+// keyState holds the claims of one data source. Each claim is in only one of the fields.
 type keyState struct {
-	seats      map[types.UID]bool // true if the call is running, false if the seat is reserved
-	busy       map[types.UID]bool // the driver continues the operation between two calls
-	retries    []types.UID        // waiting, and an earlier call may be running
-	firstCalls []types.UID        // waiting for the first call
+	// seats has the claims with a seat. The value is true if the call is running, and false if the
+	// seat is only reserved.
+	seats map[types.UID]bool
+	// busy has the claims whose volume the driver is working on between two calls.
+	busy map[types.UID]bool
+	// retries is the queue of the claims for which an earlier call may still be running.
+	retries []types.UID
+	// firstCalls is the queue of the other claims.
+	firstCalls []types.UID
 }
 
-// newSeating returns nil, which has no limit, if limit is 0.
+// newSeating returns a seating with limit seats for each key, or nil if limit is 0.
 func newSeating(limit int, wake func(types.UID)) *seating {
 	if limit <= 0 {
 		return nil
@@ -47,7 +56,8 @@ func newSeating(limit int, wake func(types.UID)) *seating {
 	return &seating{limit: limit, wake: wake, keys: map[string]*keyState{}, keyOf: map[types.UID]string{}}
 }
 
-// markBusy adds the claim as busy: the driver may be continuing the operation of an earlier process.
+// markBusy adds the claim as busy, because the driver may still be working on a call of an earlier
+// process.
 func (l *seating) markBusy(uid types.UID, key string) {
 	if l == nil || key == "" {
 		return
@@ -68,27 +78,29 @@ func (l *seating) at(key string) *keyState {
 	return s
 }
 
-// tryAcquire reports whether the claim may make a call now. Then release must be called after it. Otherwise the claim
-// is queued, and wake is called when it has a seat. The key "" has no limit. retry is true if an earlier call of the
-// operation may be running.
+// tryAcquire reports whether the claim may make a call now, in which case release must be called
+// afterwards. Otherwise the claim is queued, and wake is called when it has a seat. The key "" has
+// no limit. retry is true if an earlier call for the claim may still be running.
 func (l *seating) tryAcquire(uid types.UID, key string, retry bool) bool {
 	if l == nil || key == "" {
 		return true
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := l.at(key)
-	queue := s.queue(retry)
+
+	state := l.at(key)
+	queue := state.queue(retry)
 	if slices.Contains(*queue, uid) {
-		return false
+		return false // The claim keeps its place in the queue.
 	}
-	if _, holds := s.seats[uid]; holds {
-		s.seats[uid] = true
+	if _, holds := state.seats[uid]; holds {
+		state.seats[uid] = true
 		return true
 	}
-	s.remove(uid)
-	if s.hasSeat(l.limit, retry) {
-		s.seats[uid] = true
+
+	state.remove(uid)
+	if state.hasSeat(l.limit, retry) {
+		state.seats[uid] = true
 		l.keyOf[uid] = key
 		return true
 	}
@@ -99,8 +111,8 @@ func (l *seating) tryAcquire(uid types.UID, key string, retry bool) bool {
 	return false
 }
 
-// release removes the claim from its seat or queue. If busy is true, the driver continues the operation, and the claim
-// counts as busy.
+// release removes the claim from its seat or queue. If busy is true, the driver is still working on
+// the volume, and the claim counts as busy.
 func (l *seating) release(uid types.UID, busy bool) {
 	if l == nil {
 		return
@@ -110,7 +122,7 @@ func (l *seating) release(uid types.UID, busy bool) {
 	}
 }
 
-// releaseLocked is release without the calls of wake. It returns the claims to wake.
+// releaseLocked is the part of release that takes mu. It returns the claims to wake.
 func (l *seating) releaseLocked(uid types.UID, busy bool) []types.UID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -118,22 +130,24 @@ func (l *seating) releaseLocked(uid types.UID, busy bool) []types.UID {
 	if !known {
 		return nil
 	}
-	s := l.keys[key]
-	s.remove(uid)
+
+	state := l.keys[key]
+	state.remove(uid)
 	if busy {
-		s.busy[uid] = true
+		state.busy[uid] = true
 	} else {
 		delete(l.keyOf, uid)
 	}
-	woken := s.reserve(l.limit)
-	if len(s.seats)+len(s.busy)+len(s.retries)+len(s.firstCalls) == 0 {
+
+	woken := state.reserve(l.limit)
+	if len(state.seats)+len(state.busy)+len(state.retries)+len(state.firstCalls) == 0 {
 		delete(l.keys, key)
 	}
 	return woken
 }
 
-// drain must be called when the queue of claims stops, since that does not process woken claims any more. Running calls
-// keep their seats. Claims that wait or have a reserved seat are removed, and must call tryAcquire again.
+// drain must be called when the workqueue stops, because woken claims are then no longer processed.
+// Running calls keep their seats. All other claims are removed, and must call tryAcquire again.
 func (l *seating) drain() {
 	if l == nil {
 		return
