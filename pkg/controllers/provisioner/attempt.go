@@ -18,7 +18,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// attempt plans the request for a new volume and begins the operation.
+// attempt tries to provision a volume for a claim. It builds the plan, which is the CreateVolume
+// request and the future PersistentVolume, and hands that plan to the state machine.
 func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.StorageClass) loop.Result {
 	claim := p.claim
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
@@ -28,13 +29,15 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	defer cancel()
 	facts, plan, err := c.plan(reading, claim, class)
 	if reading.Err() != nil {
-		return loop.Requeue() // the stop has canceled the requests; the next process repeats them
+		// A shutdown has canceled the reads. The next process repeats them.
+		return loop.Requeue()
 	}
 	c.causes.Observe(facts, err) // If an object is missing, this queues the claim when it appears.
 	if err != nil {
 		return c.planFailed(ctx, p, facts, err)
 	}
 
+	// The calls for one data source may be limited. The limiter queues the claim when it is its turn.
 	p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
 	if p.awaitsTurn {
 		return loop.Wait()
@@ -51,7 +54,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	return c.step(ctx, p, provisioning.Planned{Plan: plan})
 }
 
-// plan reads the facts and makes the plan. It has no side effects.
+// plan reads the objects that the request depends on, and builds the plan. It has no side effects.
 func (c *Controller) plan(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (provisioning.Facts, *provisioning.Plan, error) {
@@ -63,20 +66,24 @@ func (c *Controller) plan(
 	return facts, plan, err
 }
 
-// errStopped means that a stop has canceled the attempt before the driver was called.
+// errStopped means that a shutdown has canceled the attempt before the driver was called.
 var errStopped = errors.New("the process is stopping")
 
-// prepare reads the secret and adds the finalizer to the source, before the operation is recorded and the driver is
-// called. asRead is the source snapshot if this attempt has read it, otherwise nil. outstanding is true if the volume
-// may exist already. The error is errStopped if a stop cancels the requests of a worker. The requests of the tasks of a
-// stop are not canceled.
+// prepare reads the provisioner Secret and adds a finalizer to the data source, before the operation is
+// recorded and the driver is called. asRead is the source snapshot if this attempt has read it, and
+// otherwise nil. outstanding is true if an earlier call may have created the volume already.
+//
+// It returns errStopped if a shutdown cancels the requests of a worker. The requests of the
+// shutdown tasks in stop.go are not canceled in that way.
 func (c *Controller) prepare(
 	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
 ) (*corev1.Secret, error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
+
 	secret, err := c.readSecret(ctx, plan)
-	// The secret comes first, so that a claim without one does not hold its source.
+	// The Secret is read first, so that a claim whose Secret is missing doesn't block the deletion
+	// of its data source.
 	if err != nil {
 		c.causes.AwaitSecret(plan, nil, err)
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
@@ -89,11 +96,11 @@ func (c *Controller) prepare(
 	return secret, err
 }
 
-// readSecret returns the secret for the calls, nil if the plan has none.
+// readSecret returns the provisioner Secret for the plan's calls, or nil if the plan names none.
 func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*corev1.Secret, error) {
 	ref := plan.Secrets.Provisioner
 	if ref == nil {
-		return nil, nil //nolint:nilnil // there is none
+		return nil, nil //nolint:nilnil // The class names no Secret.
 	}
 	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
 	if err != nil {
@@ -119,18 +126,20 @@ func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning
 	})
 }
 
-// fail logs and counts an attempt that failed before the driver was called, and calls step.
+// fail logs and counts an attempt that failed before the driver was called, and passes the failure
+// to the state machine.
 func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
 	return c.step(ctx, p, c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
 }
 
-// noteFailure logs and counts a failed attempt. It returns its input.
+// noteFailure logs and counts a failed attempt, and returns the input unchanged.
 func (c *Controller) noteFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
 	class := volume.ClassName(in.Claim)
 	reason := provisioning.ReasonOf(in.Err)
 	result := outcome.Of(in.Err)
 	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
 		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
+
 	trace.Fail(ctx, in.Err)
 	c.metrics.provisionFailed(in.Claim)
 	c.attemptFailed(in.Claim, reason)

@@ -17,23 +17,31 @@ import (
 )
 
 // This file has every way in which the provisioner deletes a volume that was never bound to a claim.
-// guard.Leftover decides whether it may, and TestEveryDeletionAsksTheJudge checks that it is asked.
+// guard.Leftover decides whether such a leftover may be deleted, and TestEveryDeletionAsksTheJudge
+// checks that each of these functions asks it.
 //
-//   - cleanUpUnusable: the volume doesn't fit its request.
-//   - cleanUpUnsaved: its PersistentVolume is rejected, or another process has served the claim.
-//   - saveUnclaimed: the claim no longer needs it, so saving it hands it to the deleter.
+//   - cleanUpUnusable deletes a volume that doesn't fit its request.
+//   - cleanUpUnsaved deletes a volume whose PersistentVolume is rejected, or whose claim has got
+//     another volume from another process.
+//   - saveUnclaimed saves a PersistentVolume for a volume that its claim no longer needs, which
+//     hands the volume to the deleter.
 //
-// For an unattended operation, cleanUpUnusable skips the call, Machine.discard never asks for
-// cleanUpUnsaved, and Unsaved.ToSave sets Retain.
+// An operation is unattended if another provisioner may have served its claim, so its volume must
+// not be deleted. In that case cleanUpUnusable skips the call, Machine.discard never asks for
+// cleanUpUnsaved, and Unsaved.ToSave sets the reclaim policy to Retain.
 //
-// Once a PersistentVolume is saved for a claim that needs it, the volume is the deleter's. The reclaim
-// policy then applies, even if the claim is deleted before Kubernetes has bound them.
+// Once a PersistentVolume is saved for a claim that needs it, the deleter is responsible for the
+// volume. The reclaim policy then applies, even if the claim is deleted before it is bound.
 
-// cleanupTries is the number of DeleteVolume calls for an unusable volume, before the operation continues.
+// cleanupTries is the maximum number of attempts to delete an unusable volume before the operation
+// continues.
 const cleanupTries = 5
 
-// cleanUpUnusable deletes or keeps the volume that the call has returned. flaw says why it is unusable.
-func (c *Controller) cleanUpUnusable(ctx context.Context, p *pass, call provisioning.Call, flaw error) provisioning.Input {
+// cleanUpUnusable deletes or keeps the volume that the call has returned. flaw says why the volume
+// is unusable.
+func (c *Controller) cleanUpUnusable(
+	ctx context.Context, p *pass, call provisioning.Call, flaw error,
+) provisioning.Input {
 	op := p.operation()
 	leftover := guard.Leftover{
 		Kind:               guard.Unusable,
@@ -59,6 +67,7 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 	if !ok {
 		return nil
 	}
+
 	leftover := leftoverOf(s, guard.Rejected)
 	if action.Extra {
 		leftover.Kind = guard.Extra
@@ -75,15 +84,17 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 	case errors.Is(err, provisioning.ErrVolumeInUse):
 		return provisioning.VolumeInUse{Err: err}
 	case err != nil:
-		volumeLogger(ctx, s.PV.Name, s.Handle).Error(err, "Cannot delete a volume that gets no PersistentVolume, trying again")
+		volumeLogger(ctx, s.PV.Name, s.Handle).Error(err,
+			"Cannot delete a volume that gets no PersistentVolume, trying again")
 	case action.Extra:
 		c.metrics.extraVolumes.Inc()
 	}
 	return provisioning.VolumeDeleted{Err: err}
 }
 
-// saveUnclaimed saves the PersistentVolume of an orphaned operation, or keeps the volume without one.
-// Kubernetes releases that PersistentVolume immediately, and its reclaim policy applies.
+// saveUnclaimed saves the PersistentVolume of an orphaned operation, whose claim no longer needs the
+// volume. Kubernetes releases that PersistentVolume immediately, and its reclaim policy applies. If the
+// volume may have somebody else's data, it is kept without a PersistentVolume instead.
 func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
 	const orphaned = true
 	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
@@ -99,8 +110,8 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 		return c.sharing.KeepUnlessSaved(ctx, s)
 	}
 
-	// The next claim of this name would gain nothing from an empty volume, and some drivers remove one
-	// by themselves if it was never bound.
+	// Exclude an empty volume from rebinding. The next claim of this name would gain nothing from
+	// it, and some drivers remove a volume by themselves if it was never bound.
 	if rebind.Enabled(c.cache.Class(s.Plan.Class.Name)) && isEmpty(s) {
 		s.PV = rebind.WithOptOut(s.PV)
 	}
@@ -137,7 +148,7 @@ func leftoverOf(s provisioning.Unsaved, kind guard.LeftoverKind) guard.Leftover 
 	return guard.Leftover{Kind: kind, Operation: s.Operation, Handle: s.Handle}
 }
 
-// deleteWithRetries is deleteUnused with up to cleanupTries calls.
+// deleteWithRetries tries deleteUnused up to cleanupTries times, without a pause in between.
 func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) error {
 	for try := 1; ; try++ {
 		called, err := c.deleteUnused(ctx, leftover, secret)
@@ -147,9 +158,11 @@ func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Lefto
 	}
 }
 
-// deleteUnused calls DeleteVolume, unless another volume uses the data. called is false if that
-// check fails. The check is repeated after a wait for the leader lease.
-func (c *Controller) deleteUnused(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) (called bool, err error) {
+// deleteUnused calls DeleteVolume after checking that no other volume uses the data. called is
+// false if that check fails. If the call had to wait for the leader lease, the check is repeated.
+func (c *Controller) deleteUnused(
+	ctx context.Context, leftover guard.Leftover, secret *corev1.Secret,
+) (called bool, err error) {
 	plan := leftover.Operation.Plan
 	doomed := c.sharing.VolumeOf(plan, leftover.Handle)
 	logger := volumeLogger(ctx, doomed.Name, doomed.Handle)
@@ -163,10 +176,14 @@ func (c *Controller) deleteUnused(ctx context.Context, leftover guard.Leftover, 
 			return false, err
 		}
 
-		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{VolumeId: doomed.Handle, Secrets: cluster.SecretValues(secret)})
+		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{
+			VolumeId: doomed.Handle,
+			Secrets:  cluster.SecretValues(secret),
+		})
 		if err == nil {
 			logger.Info("Deleted a volume that gets no PersistentVolume")
 		}
+		// A postponed call was not sent. It is repeated, after a new check, if calls are allowed again.
 		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
 			sent = deletions.WasSent(err)
 			return true, err

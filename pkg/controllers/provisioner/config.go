@@ -17,18 +17,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// VolumeDriver creates and deletes volumes. Each call has its own deadline and returns the driver's error unchanged.
+// VolumeDriver creates and deletes volumes through the CSI driver. Each call has its own deadline
+// and returns the driver's error unchanged.
 type VolumeDriver interface {
 	CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error)
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
 }
 
-// Informers read the caches and register event handlers. Returned objects belong to the caches and must not be changed.
-// A handler is also called for each object that exists when it is registered.
+// Informers read the caches and register event handlers. The returned objects belong to the caches
+// and must not be changed. A new handler is also called for each object that already exists.
 type Informers interface {
 	// ClaimByUID returns nil if there is no such claim.
 	ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim
-	// ClaimsBySource returns the claims whose data source has that source.Key.
+	// ClaimsBySource returns the claims whose data source has the key, as returned by source.Key.
 	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 	// UnboundClaims returns the unbound claims of this driver, the oldest first.
 	UnboundClaims() []*corev1.PersistentVolumeClaim
@@ -38,10 +39,11 @@ type Informers interface {
 	OnClass(cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 }
 
-// Ownership decides in node deployment which instance provisions a claim.
+// Ownership decides which instance provisions a claim when the sidecar runs on every node
+// (--node-deployment).
 type Ownership interface {
-	// Own reports whether this instance provisions the claim. If not, next is the result for the claim's key, and other
-	// reports whether the claim belongs to another node for certain.
+	// Own reports whether this instance provisions the claim. If it doesn't, next tells the workqueue
+	// when to retry, and other reports whether the claim certainly belongs to another node.
 	Own(
 		ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 	) (own, other bool, next loop.Result)
@@ -56,28 +58,33 @@ type Config struct {
 	Driver    VolumeDriver
 	// LeaseEvents records events on the Leases of operations, and on Pod.
 	LeaseEvents record.EventRecorder
-	// Pod, optional, is that of this process. It gets a copy of each report about a PersistentVolume.
+	// Pod is the sidecar's own pod, and is optional. It gets a copy of events that ask an
+	// administrator to look for the volume of a PersistentVolume.
 	Pod *corev1.ObjectReference
-	// Operations configures how operations are recorded; New sets its Listener. If it is nil, operations are not recorded,
-	// and a process that is killed during a call may leave a volume without a PersistentVolume.
+	// Operations configures how CreateVolume operations are recorded in Leases. New sets its
+	// Listener. If it is nil, nothing is recorded, and a process that is killed during a call may
+	// leave a volume without a PersistentVolume.
 	Operations *operations.Config
-	// SnapshotPolls is a client with its own rate limit, for snapshots that claims wait for. Default: that of Reader.
+	// SnapshotPolls is a client with its own rate limit, for polling the snapshots that claims wait
+	// for. It defaults to the snapshot client of Reader.
 	SnapshotPolls snapclientset.Interface
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
-	// MayCall, optional, returns an error if Driver rejects all calls because it is not connected or this process may have
-	// lost the leader lease.
+	// MayCall is optional. It returns an error while Driver rejects all calls, because the driver
+	// is not connected or this process may have lost the leader lease.
 	MayCall func() error
-	// CreateTimeout returns the deadline of the CreateVolume call with that request (--timeout, --create-timeout,
-	// --restore-timeout, --clone-timeout).
+	// CreateTimeout returns the timeout of the CreateVolume call for the request (--timeout,
+	// --create-timeout, --restore-timeout, --clone-timeout).
 	CreateTimeout func(req *csi.CreateVolumeRequest) time.Duration
-	// Workers is the number of claims that are processed concurrently (--create-threads). Zero disables provisioning.
+	// Workers is the number of claims that are processed concurrently (--create-threads). Zero
+	// disables provisioning.
 	Workers int
-	// MaxPerSource is the number of concurrent CreateVolume calls for one source snapshot or claim
-	// (--max-creates-per-source). Zero means no limit.
+	// MaxPerSource is the maximum number of concurrent CreateVolume calls for one source snapshot
+	// or claim (--max-creates-per-source). Zero means no limit.
 	MaxPerSource int
 }
 
+// validate sets the default of MayCall, and returns an error if required fields are missing.
 func (c *Config) validate() error {
 	if c.MayCall == nil {
 		c.MayCall = func() error { return nil }

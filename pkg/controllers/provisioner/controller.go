@@ -40,8 +40,9 @@ const (
 	saveRetryMax   = 30 * time.Second
 )
 
-// Controller creates volumes. Create it with New. Its unexported methods may be called concurrently for different
-// claims, with the lock of the claim's volume.
+// Controller creates a volume and a PersistentVolume for each claim that needs them. Create it with
+// New. Its unexported methods may be called concurrently for different claims, each with the lock
+// of the claim's volume held.
 type Controller struct {
 	client     kubernetes.Interface
 	reader     *lookup.Reader
@@ -52,17 +53,22 @@ type Controller struct {
 	driver       VolumeDriver
 	mayCall      func() error
 	withMigrated func(ctx context.Context, migrated bool) context.Context
-	translator   provisioning.Translator // nil if the driver replaces no in-tree plugin
+	// translator is nil if the driver replaces no in-tree plugin.
+	translator provisioning.Translator
 
 	events      *events.Recorder
 	leaseEvents record.EventRecorder
-	pod         *corev1.ObjectReference // nil if it is not known
-	observer    shared.Observer
-	tracer      *trace.Tracer // nil without traces
+	// pod is the sidecar's own pod, or nil if that is unknown.
+	pod      *corev1.ObjectReference
+	observer shared.Observer
+	// tracer is nil if tracing is disabled.
+	tracer *trace.Tracer
 
-	node      string             // empty in central mode
-	ownership Ownership          // nil in central mode
-	contender optional.Contender // ownership, if it is one
+	// node, ownership and contender are set only with --node-deployment. contender is the same
+	// value as ownership, if that implements optional.Contender.
+	node      string
+	ownership Ownership
+	contender optional.Contender
 
 	settings provisioning.Settings
 	instance provisioning.Instance
@@ -75,18 +81,23 @@ type Controller struct {
 	retryMax   time.Duration
 	locks      *loop.Locks
 	deletions  *deletions.Tracker
-	claims     *loop.Loop[types.UID] // UIDs, because another claim may get the name of a deleted one
-	unsaved    *loop.Loop[types.UID] // claims whose PersistentVolume is not saved
-	saveLimit  saveLimit
-	saveOrder  *saveOrder
-	// busyWorkers limits the workers and the tasks of a stop together to Workers.
+
+	// claims is the main workqueue. Its keys are UIDs, because a new claim may get the name of a
+	// deleted one.
+	claims *loop.Loop[types.UID]
+	// unsaved is the workqueue of the claims whose volume exists, but whose PersistentVolume
+	// couldn't be saved yet.
+	unsaved   *loop.Loop[types.UID]
+	saveLimit saveLimit
+	saveOrder *saveOrder
+	// busyWorkers limits the workers and the shutdown tasks together to Config.Workers.
 	busyWorkers *semaphore.Weighted
 
 	states    *claimstate.Table
 	failing   *failing
 	givenBack givenBack
 
-	// Each of these is a feature that leaves an ordinary claim alone; see the package comment.
+	// These features don't affect an ordinary claim. The package comment says what each is for.
 	sharing       *sharing.Checker
 	sources       *sources.Protector
 	sourceLimiter *sources.Limiter
@@ -94,14 +105,19 @@ type Controller struct {
 	pauses        *infeasible.Pauses
 	causes        *causes.Waker
 
-	operations       operationStore
-	recording        bool // new operations get a Lease
+	// operations records unfinished CreateVolume operations in Leases, so that they survive a crash.
+	operations operationStore
+	// recording reports whether new operations get a Lease.
+	recording bool
+	// operationChanged holds the callbacks that were registered with OnOperationChange.
 	operationChanged []func(claim types.UID)
-	calledAtStop     sync.Map // the claims without a record that have had their one call after the stop
+	// calledAtStop holds the UIDs of the claims that have no record in a Lease, and that have had
+	// their one further call during the shutdown.
+	calledAtStop sync.Map
 }
 
-// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
-// does.
+// New returns a Controller for cfg, or an error if cfg is incomplete. It neither sends requests nor
+// registers informer handlers, which is left to Run.
 func New(cfg Config) (*Controller, error) {
 	c, err := newController(cfg)
 	if err != nil {
@@ -114,6 +130,7 @@ func newController(cfg Config) (c *Controller, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	settings := cfg.Reader.Settings
 	c = &Controller{
 		client:       cfg.Reader.Client,
@@ -139,13 +156,21 @@ func newController(cfg Config) (c *Controller, err error) {
 		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
 		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
 		settings:     settings,
-		machine:      provisioning.Machine{Driver: settings.Driver, RetryMax: cfg.RetryMax, CreateTimeout: cfg.CreateTimeout},
-		instance:     cfg.Reader.Instance(),
-		busyWorkers:  semaphore.NewWeighted(int64(max(1, cfg.Workers))),
+		machine: provisioning.Machine{
+			Driver:        settings.Driver,
+			RetryMax:      cfg.RetryMax,
+			CreateTimeout: cfg.CreateTimeout,
+		},
+		instance:    cfg.Reader.Instance(),
+		busyWorkers: semaphore.NewWeighted(int64(max(1, cfg.Workers))),
 	}
-	c.states = claimstate.New(func(claim types.UID) bool { return claimstate.IsBoundOrDeleted(c.informers.ClaimByUID(claim)) })
+
+	c.states = claimstate.New(func(claim types.UID) bool {
+		return claimstate.IsBoundOrDeleted(c.informers.ClaimByUID(claim))
+	})
 	c.failing = &failing{claim: c.informers.ClaimByUID, state: c.states.Get, byUID: map[types.UID]failure{}}
 	c.contender, _ = cfg.Ownership.(optional.Contender)
+
 	if c.metrics, err = newMetrics(cfg, c.states, c.failing); err != nil {
 		return nil, err
 	}
@@ -190,8 +215,13 @@ func (c *Controller) newQueues(cfg Config) error {
 		return err
 	}
 	c.claims, err = loop.New(loop.Config[types.UID]{
-		Name: "claims", Workers: cfg.Workers, Gate: cfg.Gate, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-		Flow: c.flowOf, Waited: waited,
+		Name:       "claims",
+		Workers:    cfg.Workers,
+		Gate:       cfg.Gate,
+		RetryStart: cfg.RetryStart,
+		RetryMax:   cfg.RetryMax,
+		Flow:       c.flowOf,
+		Waited:     waited,
 	})
 	if err != nil {
 		return err
@@ -216,7 +246,8 @@ func (c *Controller) newQueues(cfg Config) error {
 	return err
 }
 
-// flowOf returns the flow of a claim in the fair queue. Orphaned operations are background work.
+// flowOf returns the class and namespace under which a claim takes turns in the workqueue. A claim
+// that is bound or deleted isn't waiting for a volume, so it is background work.
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	claim := c.informers.ClaimByUID(uid)
 	background := claimstate.IsBoundOrDeleted(claim)
@@ -229,18 +260,21 @@ func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
 }
 
-// flushTimeout limits the time for removing ended operations from their Leases during a stop. The next process resumes
-// those that remain, and finds their PersistentVolumes.
+// flushTimeout limits how long a shutdown spends on removing finished operations from their Leases.
+// The next process resumes those that remain, and finds their PersistentVolumes.
 const flushTimeout = 2 * time.Second
 
-// Run creates volumes until stop ends. Then it takes no new keys, and returns when each operation has finished or is
-// recorded for the next process, or when work ends. It must be called once.
+// Run creates volumes until stop is canceled. It then takes no more claims from the queues, and
+// returns when each operation has finished or is recorded for the next process, or when work is
+// canceled. It must be called only once.
 func (c *Controller) Run(stop, work context.Context) error {
 	c.deletions.Start()
 	if err := c.listen(stop); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers) // check --serving looks for this line
+
+	// The command "check --serving" looks for this log line.
+	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
 
 	storing, stopStore := context.WithCancel(work)
 	var store sync.WaitGroup
@@ -248,7 +282,9 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 	var workers sync.WaitGroup
 	workers.Go(func() {
-		c.finalizers.Ask(stop) // before the first PersistentVolume is created, and while the store reads the Leases
+		// Review the permission to change finalizers before the first PersistentVolume is created.
+		// The store reads the Leases in the meantime.
+		c.finalizers.Ask(stop)
 		c.awaitRecovered(stop)
 		c.claims.Run(stop, work, c.syncClaim)
 	})

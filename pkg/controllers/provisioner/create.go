@@ -16,7 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// createVolume calls the driver, and counts the result. It normally returns Created.
+// createVolume calls the driver's CreateVolume and updates the metrics. It returns the next input
+// for the state machine, which is normally Created.
 func (c *Controller) createVolume(ctx context.Context, p *pass) provisioning.Input {
 	result := c.callCreate(c.withMigrated(ctx, p.operation().Plan.Translated), p)
 	created, ok := result.(provisioning.Created)
@@ -41,8 +42,9 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 	creation := c.deletions.BeginCreation(p.uid)
 	defer creation.End()
 	start := time.Now()
-	resp, err := c.driver.CreateVolume(ctx, provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))
-	c.readClaim(p)
+	resp, err := c.driver.CreateVolume(ctx,
+		provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))
+	c.readClaim(p) // The claim may have been bound or deleted during the call.
 	call, wasSent := describeCall(plan, start, err)
 	if !wasSent {
 		return provisioning.Failed{Err: err}
@@ -62,8 +64,10 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 
 // observeCall tells the queue how the driver has responded, so that it can retry other claims early.
 func (c *Controller) observeCall(ctx context.Context, p *pass, err error) {
-	// A copy can fail because of its source, and nobody is waiting for an orphan.
+	// Some calls say little about the other claims of their class. A clone or restore can fail because
+	// of its source, and nobody is waiting for the volume of a claim that is bound or deleted.
 	isTypical := p.operation().Plan.Request.GetVolumeContentSource() == nil && !claimstate.IsBoundOrDeleted(p.cached)
+	// A backoff above the default shows that the administrator wants fewer calls.
 	wantsFewerCalls := c.retryStart > backoff.DefaultStart || c.retryMax > backoff.DefaultMax
 	if isTypical && !wantsFewerCalls {
 		loop.ObserveTypicalCall(ctx, err)
@@ -73,7 +77,9 @@ func (c *Controller) observeCall(ctx context.Context, p *pass, err error) {
 }
 
 // acceptVolume checks the volume that the driver has returned, and builds its PersistentVolume.
-func (c *Controller) acceptVolume(ctx context.Context, p *pass, call provisioning.Call, resp *csi.CreateVolumeResponse) provisioning.Input {
+func (c *Controller) acceptVolume(
+	ctx context.Context, p *pass, call provisioning.Call, resp *csi.CreateVolumeResponse,
+) provisioning.Input {
 	plan := p.operation().Plan
 	pv, unusableHandle, err := c.settings.NewPV(plan, resp, c.translator)
 	switch {
@@ -87,7 +93,8 @@ func (c *Controller) acceptVolume(ctx context.Context, p *pass, call provisionin
 	return provisioning.Created{PV: pv, Handle: p.handle}
 }
 
-// describeCall tells the machine what the result of CreateVolume means.
+// describeCall translates the result of CreateVolume for the state machine. wasSent is false if the
+// request never reached the driver.
 func describeCall(plan *provisioning.Plan, start time.Time, err error) (call provisioning.Call, wasSent bool) {
 	known, classified := errors.AsType[*outcome.Error](err)
 	if classified && known.Outcome == outcome.Unchanged {
@@ -102,20 +109,22 @@ func describeCall(plan *provisioning.Plan, start time.Time, err error) (call pro
 	}, true
 }
 
-// failedCall returns the input for a call that counts as failed with err.
+// failedCall returns the state machine's input for a call that counts as failed with err.
 func failedCall(call provisioning.Call, err error) provisioning.Failed {
 	call.Outcome = outcome.Of(err)
 	return provisioning.Failed{Call: &call, Err: err}
 }
 
-// badVolume returns the input for a call that has succeeded without a usable volume.
+// badVolume returns the input for a call that has succeeded, but has returned no usable volume.
 func badVolume(call provisioning.Call, err error) provisioning.Failed {
 	call.Outcome = outcome.Of(err)
-	call.MayBeRunning = call.Outcome == outcome.Background // The volume still exists.
+	// The outcome Background means that the volume still exists, so the request must be repeated.
+	call.MayBeRunning = call.Outcome == outcome.Background
 	return provisioning.Failed{Call: &call, Err: provisioning.WithReason(provisioning.ReasonBadVolume, err)}
 }
 
-// createFailed logs and counts a call that gave the claim no volume, and completes its input.
+// createFailed logs and counts a call that gave the claim no volume. It adds what the state machine
+// needs to know about the claim and the Secret to the result.
 func (c *Controller) createFailed(ctx context.Context, p *pass, result provisioning.Input) provisioning.Input {
 	var secretVersion string
 	if p.secret != nil {
@@ -133,7 +142,10 @@ func (c *Controller) createFailed(ctx context.Context, p *pass, result provision
 		in.SecretVersion = secretVersion
 		return c.noteFailure(ctx, in)
 	case provisioning.VolumeInUse:
-		c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: provisioning.WithReason(provisioning.ReasonBadVolume, in.Err)})
+		c.noteFailure(ctx, provisioning.Failed{
+			Claim: p.claim,
+			Err:   provisioning.WithReason(provisioning.ReasonBadVolume, in.Err),
+		})
 		in.SecretVersion = secretVersion
 		return in
 	}

@@ -154,27 +154,30 @@
 //
 // These fields of Controller do nothing for an ordinary claim, so skip their calls at first reading.
 //
-//   - sharing (internal/sharing): the volume may have somebody else's data.
-//   - sources and sourceLimiter (internal/sources): the claim has a data source.
-//   - rebinder (internal/rebinder): a recreated claim gets its earlier volume.
-//   - pauses (internal/infeasible): the request can't succeed without a change.
-//   - causes (pkg/internal/causes): an object that the request needs is missing.
+//   - sharing (internal/sharing) checks whether the volume may have somebody else's data.
+//   - sources and sourceLimiter (internal/sources) handle a claim with a data source.
+//   - rebinder (internal/rebinder) gives a recreated claim its earlier volume.
+//   - pauses (internal/infeasible) delays a request that can't succeed without a change.
+//   - causes (pkg/internal/causes) waits for a missing object that the request needs.
 //
-// config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and peers.go
-// answers other controllers. log.go, metrics.go and metrics_reports.go observe.
+// config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and
+// peers.go answers other controllers. log.go, metrics.go and metrics_reports.go provide logs,
+// traces and metrics.
 //
 // # What queues a claim
 //
 // Workers decide from the current state, so queuing a claim needlessly is harmless.
 //
-//   - An informer: the claim or the StorageClass that it waits for changes, or its PersistentVolume appears during an open
-//     operation or disappears before the claim is bound.
-//   - Package loop: its backoff or a requested delay ends, or a claim of its class succeeds, either after failing alike
-//     or at its first call (loop/probes.go).
+//   - An informer sees a change of the claim or of the StorageClass that it waits for. Or it sees
+//     the PersistentVolume appear during an open operation, or disappear before the claim is bound.
+//   - Its backoff or a requested delay ends.
+//   - Another claim of its class succeeds, either after failing in the same way or at its first
+//     call (loop/probes.go).
 //   - The driver reconnects. That wakes only a few failing claims, to spare a driver that keeps crashing.
-//   - Package causes finds the missing topology, data source, ReferenceGrant or VolumeAttributesClass, or a changed Secret.
-//   - Its operation is recovered, lost or forgotten, is ended by the deleter or the queue of unsaved PersistentVolumes,
-//     or must end because too many are orphaned.
+//   - Package causes finds the missing topology, data source, ReferenceGrant or
+//     VolumeAttributesClass, or a changed Secret.
+//   - Its operation is recovered, lost or forgotten, is ended by the deleter or the queue of unsaved
+//     PersistentVolumes, or must end because too many are orphaned.
 //   - The lock of its volume is released, or its data source has room for another call.
 //
 // # What delays a request
@@ -182,21 +185,27 @@
 // A claim passes these stages in order; docs/reference/queues.md has their flags.
 //
 //  1. It waits for a worker (loop/fairqueue.go).
-//  2. Work pauses while a cache is ahead of the API server, the leader lease is overdue, or the driver is away (gate in
-//     package app).
+//  2. Work pauses while a cache is ahead of the API server, the leader lease is overdue, or the
+//     driver is disconnected (gate in package app).
 //  3. It waits up to a second if its selected node is one that was just given back (node.go).
 //  4. A clone or restore waits for its turn at the source (internal/sources).
-//  5. The call waits while the driver may still be deleting the same directory or handle (internal/sharing).
-//  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced (operations/pace.go).
+//  5. The call waits while the driver may still be deleting the same directory or handle
+//     (internal/sharing).
+//  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced
+//     (operations/pace.go).
 //  7. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
 //
-// Each API request is also subject to a rate limit (cluster/clients.go) and a limit on concurrent writes
-// (cluster/writelimit.go). Events yield to a burst, and all requests to a late renewal of the lease (cluster/priority.go).
+// Each API request is also subject to a rate limit (cluster/clients.go) and a limit on concurrent
+// writes (cluster/writelimit.go). Events give way to a burst of other requests, and all requests
+// give way to a late renewal of the lease (cluster/priority.go).
 //
 // # Objects that keep changing
 //
-// Labels and other people's annotations don't withdraw an attempt (isStillWanted), and leave a minimum pause (internal/infeasible).
-// Some writes are conditional, and are retried until the object stays unchanged for one round trip. For the selected node
-// and a source's finalizer, that is because the rights of external-provisioner allow update but not patch. For a
-// PersistentVolume, it is because a change may have given it another claim or reclaim policy.
+// A change of labels or third-party annotations doesn't withdraw an attempt (isStillWanted), and
+// shortens a pause only to a minimum (internal/infeasible).
+//
+// Some writes are conditional, and are retried until the object stays unchanged for one round trip.
+// For the selected node and a source's finalizer, that is because external-provisioner's
+// permissions allow update but not patch. For a PersistentVolume, it is because a change may have
+// given it another claim or reclaim policy.
 package provisioner

@@ -13,26 +13,29 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// attemptFailed notes and counts a failed attempt. metrics.provisionFailed counts by the rules of
-// external-provisioner, which differ.
+// attemptFailed marks the claim as failing, and counts the failed attempt by its reason. The
+// separate counter in metrics.provisionFailed follows the different rules of external-provisioner.
 func (c *Controller) attemptFailed(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
 	c.failing.add(claim, reason)
 	c.metrics.countReason(c.metrics.attemptsFailed, claim, string(reason))
 }
 
-// ignored notes and counts that a claim was processed without an attempt.
+// ignored counts a claim that was processed without an attempt, and no longer treats it as failing.
 func (c *Controller) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
 	c.failing.remove(claim.UID)
 	c.metrics.countReason(c.metrics.claimsIgnored, claim, string(reason))
 }
 
-// rescheduledFor is how long a failure counts after the selected node has changed. A claim that fails on one node after
-// the other keeps failing, but one whose pod is gone gets no further attempt that could end its failure.
+// rescheduledFor is how long a failure still counts if the claim's selected node has changed since.
+// A claim that fails on one node after another should keep counting as failing. But a claim whose
+// pod is gone gets no further attempt, so its failure has to expire.
 const rescheduledFor = 5 * time.Minute
 
-// failing has the claims whose last attempt has failed. It decides which claims a recreated class
-// wakes and whose Secrets are polled, and two gauges read it. Safe for concurrent use.
+// failing tracks the claims whose last provisioning attempt has failed. It determines which claims
+// are retried when their StorageClass is recreated, and whose Secrets are polled. Two gauges read
+// it too. It is safe for concurrent use.
 type failing struct {
+	// claim and state look up the cached claim and its provisioning state.
 	claim func(types.UID) *corev1.PersistentVolumeClaim
 	state func(types.UID) provisioning.State
 
@@ -40,10 +43,16 @@ type failing struct {
 	byUID map[types.UID]failure
 }
 
+// failure describes the last failed attempt of a claim.
 type failure struct {
-	class, node string
-	first, at   time.Time
-	unsaved     bool // the volume exists, and its PersistentVolume was refused
+	class string
+	// node is the node that was selected for the claim at the time.
+	node string
+	// firstAt is when the claim began to fail, and lastAt is when it last failed.
+	firstAt time.Time
+	lastAt  time.Time
+	// unsaved means that the volume exists, but its PersistentVolume couldn't be saved.
+	unsaved bool
 }
 
 func (f *failing) add(claim *corev1.PersistentVolumeClaim, reason provisioning.FailureReason) {
@@ -52,8 +61,8 @@ func (f *failing) add(claim *corev1.PersistentVolumeClaim, reason provisioning.F
 	f.byUID[claim.UID] = failure{
 		class:   volume.ClassName(claim),
 		node:    volume.SelectedNode(claim),
-		first:   cmp.Or(f.byUID[claim.UID].first, time.Now()),
-		at:      time.Now(),
+		firstAt: cmp.Or(f.byUID[claim.UID].firstAt, time.Now()),
+		lastAt:  time.Now(),
 		unsaved: reason == provisioning.ReasonNotSaved,
 	}
 }
@@ -64,7 +73,8 @@ func (f *failing) remove(claim types.UID) {
 	delete(f.byUID, claim)
 }
 
-// onUpdate takes the previous version of a claim. Its failure must stay ended if the same node is selected again.
+// onUpdate drops a failure that was already over for the previous version of an updated claim.
+// Otherwise the failure would count again if the same node were selected again.
 func (f *failing) onUpdate(old *corev1.PersistentVolumeClaim) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -73,11 +83,11 @@ func (f *failing) onUpdate(old *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// since returns when the claim began to fail; zero if it doesn't.
+// since returns when the claim began to fail, or the zero time if it has no failure.
 func (f *failing) since(claim types.UID) time.Time {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.byUID[claim].first
+	return f.byUID[claim].firstAt
 }
 
 // claimsOf returns the failing claims of a class.
@@ -92,7 +102,8 @@ func (f *failing) claimsOf(class string) (claims []types.UID) {
 	return claims
 }
 
-// classes returns the class of each claim that fails to get a volume or, with unsaved, its PersistentVolume.
+// classes returns the class of each failing claim. If unsaved is true, it covers the claims whose
+// PersistentVolume can't be saved, and otherwise those that fail to get a volume.
 func (f *failing) classes(unsaved bool) (classes []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,7 +124,8 @@ func (f *failing) hasEnded(uid types.UID, last failure) bool {
 	return last.isOverFor(f.claim(uid))
 }
 
+// isOverFor reports whether the failure no longer applies to the claim, which is nil if it is gone.
 func (f failure) isOverFor(claim *corev1.PersistentVolumeClaim) bool {
-	hasLeftNode := claim != nil && volume.SelectedNode(claim) != f.node && time.Since(f.at) > rescheduledFor
+	hasLeftNode := claim != nil && volume.SelectedNode(claim) != f.node && time.Since(f.lastAt) > rescheduledFor
 	return hasLeftNode || claimstate.IsBoundOrDeleted(claim)
 }

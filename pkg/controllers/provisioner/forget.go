@@ -14,7 +14,8 @@ import (
 // recheckAfter is the delay before a check is repeated because the cache lags behind the API server.
 const recheckAfter = time.Second
 
-// syncSaved processes a claim whose PersistentVolume was saved. Normally Kubernetes has just bound them.
+// syncSaved processes a claim whose PersistentVolume was saved. Normally Kubernetes has just bound
+// the two, and the controller can forget the claim.
 func (c *Controller) syncSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
 	if p.cached == nil || p.cached.Spec.VolumeName != "" {
 		return c.forgetSaved(ctx, p, s)
@@ -25,19 +26,23 @@ func (c *Controller) syncSaved(ctx context.Context, p *pass, s provisioning.Save
 	return c.provisionIfNeeded(ctx, p)
 }
 
-// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PersistentVolume. Until
-// then only the state tells the deleter, and other claims, that the volume and its directory are in use.
+// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its
+// PersistentVolume. Until then, only the state tells the deleter and other claims that the volume
+// and its directory are in use.
 func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
 	if c.cache.PV(s.PV) != nil {
 		return c.notNeeded(ctx, p)
 	}
+
 	p.awaitsPV = true
 	if claim := p.cached; claim != nil && claim.Spec.VolumeName == s.PV && claim.Status.Phase != corev1.ClaimLost {
-		return loop.RequeueAfter(recheckAfter) // The claim shows that it exists, which saves a request.
+		// The binding shows that the PersistentVolume exists, so the API server needn't be asked.
+		return loop.RequeueAfter(recheckAfter)
 	}
-	// It may have come and gone, and then the cache never gets it.
+
+	// The PersistentVolume may have been deleted already, and then the cache never gets it.
 	if pv, err := c.reader.PV(ctx, s.PV); err != nil || pv != nil {
-		return loop.Requeue() // onPV ends the backoff if the cache gets it.
+		return loop.Requeue() // onPV ends the backoff when the cache gets the PersistentVolume.
 	}
 	return c.notNeeded(ctx, p)
 }
@@ -50,16 +55,19 @@ func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
 	return c.step(ctx, p, provisioning.NotNeeded{})
 }
 
-// needsNewVolume reports whether the claim needs another volume: its PersistentVolume was saved but does not exist any
-// more, and the claim is neither bound nor being deleted. If not, next is the result for the key. It asks the API
-// server before it returns true, since the caches may lag behind.
+// needsNewVolume reports whether the claim needs another volume, because its saved PersistentVolume
+// is gone or no longer refers to it. If it doesn't, next tells the workqueue when to retry. The
+// caches may lag, so a missing PersistentVolume is confirmed with the API server, as is the fact
+// that the claim is neither bound nor being deleted.
 func (c *Controller) needsNewVolume(
 	ctx context.Context, s provisioning.Saved, claim *corev1.PersistentVolumeClaim,
 ) (needed bool, next loop.Result) {
-	// The claim is queued when its PersistentVolume is deleted or bound. One of another claim is of no use to it.
+	// No retry is needed, because the claim is queued when its PersistentVolume is deleted or
+	// bound. A PersistentVolume that refers to another claim is of no use to this one.
 	if pv := c.cache.PV(s.PV); pv != nil {
 		return !isReservedFor(pv, claim), loop.Done()
 	}
+
 	pv, err := c.reader.PV(ctx, s.PV)
 	switch {
 	case err != nil:
@@ -67,19 +75,20 @@ func (c *Controller) needsNewVolume(
 	case pv != nil:
 		return false, loop.RequeueAfter(recheckAfter)
 	}
+
 	live, err := c.reader.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
 	switch {
 	case err != nil:
 		return false, loop.Requeue()
 	case live == nil || live.Spec.VolumeName != "" || live.DeletionTimestamp != nil:
-		// The state is kept, because the cache may still have an older version of the claim. The event for the newer one
-		// queues the claim.
+		// Keep the state, because the cache may still have an older version of the claim. The
+		// informer's event for the newer version queues the claim.
 		return false, loop.Done()
 	}
 	return true, loop.Done()
 }
 
-// endPass drops what a pass has left behind and its claim no longer needs.
+// endPass runs after a worker has processed a claim. It drops what the claim no longer needs.
 func (c *Controller) endPass(ctx context.Context, p *pass) {
 	c.readClaim(p)
 	if p.cached != nil {
@@ -90,6 +99,8 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 	// The delete event may have come during the pass, before there was a state to queue the claim for.
 	switch s, saved := p.state.(provisioning.Saved); {
 	case provisioning.Outstanding(p.state), p.awaitsPV:
+		// Keep the state. Either a volume may exist that has no PersistentVolume yet, or
+		// forgetSaved has already scheduled the next check.
 	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
 		c.claims.AddAfter(p.uid, recheckAfter)
 	default:
@@ -103,8 +114,8 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 // "Gone" includes the claims that this instance no longer caches, or that don't name this driver yet.
 //
 // The other entries are dropped elsewhere:
-//   - Those in states, operations, sourceLimiter, saveOrder and both queues go with the claim's state.
-//   - Those in causes go at the next poll, and those in givenBack after a second.
+//   - Those in states, operations, sourceLimiter, saveOrder and both queues end with the claim's state.
+//   - Those in causes are dropped at the next poll, and those in givenBack after a second.
 //   - The history that rebinder, ownership and deletions still need expires, and is pruned lazily.
 //   - Those in calledAtStop are added only during a shutdown, and end with the process.
 func (c *Controller) forgetClaim(uid types.UID) {
@@ -114,7 +125,7 @@ func (c *Controller) forgetClaim(uid types.UID) {
 		c.ownership.Forget(uid)
 	}
 
-	// An operation outlives its claim, and needs these until the pass that ends it.
+	// An unfinished CreateVolume operation outlives its claim, and needs these entries until it ends.
 	if !provisioning.Outstanding(c.states.Get(uid)) {
 		c.deletions.Forget(uid)
 		c.events.Forget(uid)

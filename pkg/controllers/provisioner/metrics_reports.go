@@ -11,20 +11,27 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// reportsPerReason is the number of volumes that the gauge names for each reason.
+// reportsPerReason is the maximum number of volumes that the gauge of latestReports names for each
+// reason.
 const reportsPerReason = 20
 
-// reportedVolume has the labels of a report. Add nothing that a tenant or a driver can write freely,
-// such as the selected node or the handle.
-type reportedVolume struct{ name, class, node string }
+// reportedVolume holds the metric labels for a report, which asks an administrator to look for a
+// volume that may be left in the storage system. Don't add a label that a tenant or a driver can
+// write freely, such as the selected node or the volume handle.
+type reportedVolume struct {
+	name  string
+	class string
+	node  string
+}
 
 // latestReports exports the times of the latest reports, so that Prometheus still knows their volumes
 // when the events and the pod's log are gone. It is safe for concurrent use.
 type latestReports struct {
 	gauge *prometheus.GaugeVec
 
-	mu       sync.Mutex
-	byReason map[provisioning.ReportReason][]reportedVolume // The oldest comes first.
+	mu sync.Mutex
+	// byReason lists the volumes that the gauge names, oldest first.
+	byReason map[provisioning.ReportReason][]reportedVolume
 }
 
 func newLatestReports(driver string) *latestReports {
@@ -39,6 +46,8 @@ func newLatestReports(driver string) *latestReports {
 	}
 }
 
+// add exports the current time for the volume. If the reason then has too many volumes, its oldest
+// series is removed.
 func (l *latestReports) add(reason provisioning.ReportReason, v reportedVolume) {
 	// The API server hasn't validated the names that come from the record in a Lease.
 	v.name = text.Cut(v.name, validation.DNS1123SubdomainMaxLength)

@@ -27,11 +27,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file has the rules for the selected node: which instance serves a claim in node deployment, and
-// what happens if the node is full or gone.
+// This file has the rules for a claim's selected node: which instance serves the claim when the
+// sidecar runs on every node (node deployment), and what happens if the node is full or gone.
 
-// contendFor reports whether this instance provisions the claim, as a central one always does. In node
-// deployment it may try to select its own node first. If it returns false, next is the result for the key.
+// contendFor reports whether this instance provisions the claim, as a central one always does. In
+// node deployment, it may first try to select its own node for the claim. If it returns false, next
+// tells the workqueue when to retry.
 func (c *Controller) contendFor(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (isOurs bool, next loop.Result) {
@@ -45,14 +46,15 @@ func (c *Controller) contendFor(
 	return isOurs, next
 }
 
-// reselectionPause is how long a node that was removed from a claim is not tried for it again. The
-// scheduler backs off by itself, but another controller may select the same node immediately.
+// reselectionPause is how long a claim waits before it tries a node again that was just removed from
+// it. The scheduler backs off by itself, but another controller may select the same node immediately.
 const reselectionPause = time.Second
 
 // givenBack remembers the selected nodes that were just removed from claims. It is not part of a
-// claim's state, which is dropped while no node is selected. Safe for concurrent use.
+// claim's state, because that is dropped while no node is selected. It is safe for concurrent use.
 type givenBack struct {
-	until sync.Map // from selection to time.Time
+	// until maps each selection to the time.Time at which its pause ends.
+	until sync.Map
 }
 
 type selection struct {
@@ -79,14 +81,15 @@ func (g *givenBack) pause(claim *corev1.PersistentVolumeClaim) time.Duration {
 	return 0
 }
 
-// unsetNode removes the annotation for the selected node from the claim, so that the scheduler selects a node again. It
-// does nothing if another node is selected already.
+// unsetNode removes the selected-node annotation from the claim, so that the scheduler selects a
+// node again. It leaves the claim unchanged if another node has been selected already.
 func (c *Controller) unsetNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string,
 ) provisioning.Input {
 	if c.contender != nil {
 		c.contender.GaveBack(claim.UID)
 	}
+
 	var removed bool
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	_, err := cluster.UpdateClaim(ctx, c.client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
@@ -96,6 +99,7 @@ func (c *Controller) unsetNode(
 		}
 		return removed
 	})
+
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the PVC, trying again with the same node",
 			"node", node)
@@ -109,9 +113,11 @@ func (c *Controller) unsetNode(
 	return provisioning.NodeUnset{Removed: removed}
 }
 
-// withSourcePlace returns the driver's error with its outcome, and with the place of the source if the selected node
-// cannot reach that. Where the nodes contend for the claim, this one then gives it back after a final error: nobody
-// else would take it away, and the node of the source may have returned.
+// withSourcePlace attaches the outcome to the driver's error, and adds where the data source is if
+// the selected node can't reach it.
+//
+// If the nodes contend for such a claim, a final error also makes this node give the claim back.
+// Nobody else would take the claim away, and the node of the source may be available again.
 func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
 	final := result == outcome.Failed || result == outcome.Reschedule
 	contended := c.contender != nil && c.contender.Contends(plan.Class)
@@ -123,13 +129,16 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }
 
-// warnIfUnreachable tells a living claim that no node can reach its new volume. That is saved all the same: some
-// drivers always put a copy beside its source, and would do so again.
+// warnIfUnreachable records a Warning on a claim that still needs its new volume if no node can
+// reach that volume. The PersistentVolume is saved anyway, because some drivers always put a copy
+// next to its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
-	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) && !claimstate.IsBoundOrDeleted(p.cached) {
+	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) &&
+		!claimstate.IsBoundOrDeleted(p.cached) {
 		event := provisioning.EventUnreachable(pv, accessible)
 		if rebind.Offers(c.reader.ServedClass(pv.Spec.StorageClassName), pv) {
-			// This is no marked command, because a long event would lose that, whereas it keeps its last words.
+			// The advice is plain text rather than a marked command (see package hint), because a
+			// long event would lose the command, whereas it keeps its last words.
 			event.Message += fmt.Sprintf(". Right before you recreate it, have an administrator annotate PersistentVolume %s "+
 				"with %s=%s, or the PVC can get this volume back", pv.Name, wellknown.AnnRebind, rebind.Never)
 		}
@@ -137,7 +146,8 @@ func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, acc
 	}
 }
 
-// isOfOtherNode reports in node deployment whether another node is selected for the claim.
+// isOfOtherNode reports whether this instance runs on one node and another node is selected for the
+// claim.
 func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	selected := claim.Annotations[wellknown.AnnSelectedNode]
 	return c.node != "" && selected != "" && selected != c.node
@@ -153,8 +163,8 @@ func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
 	c.ignored(claim, provisioning.IgnoredNode)
 }
 
-// awaitNode keeps the open operation of a claim that waits for a node. In node deployment this node contends for it
-// again.
+// awaitNode handles a claim that waits for a node although an earlier call may have created its
+// volume. The operation is kept. In node deployment, this node contends for the claim again.
 func (c *Controller) awaitNode(
 	ctx context.Context, p *pass, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) loop.Result {
@@ -167,12 +177,13 @@ func (c *Controller) awaitNode(
 	return next
 }
 
-// lostNodeGrace is how long an orphaned operation continues even if its node is gone. The node may
-// register again, and some network storage has a topology that only looks local.
+// lostNodeGrace is how long an orphaned operation, whose claim no longer needs the volume,
+// continues even if its node is gone. The node may register again, and some network storage has a
+// topology that only looks local.
 const lostNodeGrace = time.Hour
 
-// endOnLostNode returns the input that ends an orphaned operation whose storage has gone with its
-// node, or nil if the operation continues.
+// endOnLostNode returns the state machine's input that ends an orphaned operation whose storage was
+// local to a node that no longer exists. It returns nil if the operation continues.
 func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	node := op.Plan.SelectedNode
 	since := op.Progress.OrphanedSince
@@ -181,12 +192,12 @@ func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operatio
 		return nil
 	}
 
-	// The caches of the topology spare a request for each node that exists.
+	// Ask the topology caches first, which avoids an API request for each node that exists.
 	_, err := c.reader.Topologies.Require(ctx, topology.Request{SelectedNode: node, Strict: true})
 	if !errors.Is(err, topology.ErrNodeGone) {
 		return nil
 	}
-	// That error also covers a node that has only lost its CSINode, as a Terminating one can.
+	// ErrNodeGone also covers a node that has only lost its CSINode, as a Terminating node can.
 	if _, err := c.client.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{}); !apierrors.IsNotFound(err) {
 		return nil
 	}

@@ -13,34 +13,40 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// pass is one turn of a worker with a claim, under the lock of its volume. State and claim are read at its start and
-// passed down. Nobody else changes the state meanwhile; the claim is read again only after a wait.
+// pass holds what a worker knows while it processes a claim once, under the lock of the claim's
+// volume. The state and the claim are read at the start. Nobody else changes the state in the
+// meantime, and the claim is read again only after a wait.
 type pass struct {
 	uid   types.UID
 	start time.Time
 	state provisioning.State
-	// cached is the claim in the cache; nil for none. It tells whether the claim still needs a volume.
+	// cached is the claim in the informer's cache, or nil if the cache doesn't have it. It tells
+	// whether the claim still needs a volume.
 	cached *corev1.PersistentVolumeClaim
 	// caughtUp reports that the cache has all changes from before this process became the leader.
 	caughtUp bool
-	// claim is the version that the request was planned for, or else cached. It outlives a deletion, and
-	// identifies the claim in events, metrics and the log. It is nil only without a state and a cached claim.
+	// claim is the version of the claim that the request was planned for, or else the cached one.
+	// It remains set after a deletion, and identifies the claim in events, metrics and the log. It
+	// is nil only if there is neither a state nor a cached claim.
 	claim *corev1.PersistentVolumeClaim
 
-	handle string         // of the volume; empty until the driver has returned it
-	secret *corev1.Secret // for the next call; nil for none
-	next   loop.Result    // for the claim's key, from the last step
+	// handle is the volume handle. It is empty until the driver has returned it.
+	handle string
+	// secret is the provisioner Secret for the next call, or nil if there is none.
+	secret *corev1.Secret
+	// next tells the workqueue when to retry the claim. The last call of step sets it.
+	next loop.Result
 	// awaitsPV is set if forgetSaved has kept the state, and has chosen when to look again.
 	awaitsPV bool
 	// awaitsTurn is set if the claim waits for its turn at its data source, and must keep its place.
 	awaitsTurn bool
 }
 
-// withPass calls f while it holds the lock of the claim's volume. If another worker holds the lock, it returns at once,
-// and retry is called when the lock is released. If f panics, the state of the claim is changed to one that can be
-// continued; the caller recovers.
+// withPass calls process while it holds the lock of the claim's volume. If another worker holds the
+// lock, it returns immediately, and retry is called when the lock is released. If process panics,
+// the claim is put into a state from which it can continue, and the caller must recover.
 func (c *Controller) withPass(
-	ctx context.Context, uid types.UID, retry func(types.UID), f func(*pass) loop.Result,
+	ctx context.Context, uid types.UID, retry func(types.UID), process func(*pass) loop.Result,
 ) loop.Result {
 	release, ok := c.locks.Try(func() { retry(uid) }, c.lockName(uid))
 	if !ok {
@@ -57,12 +63,13 @@ func (c *Controller) withPass(
 		}
 	}()
 
-	next := f(p)
+	next := process(p)
 	finished = true
 	return next
 }
 
-// lockName returns the lock of the claim's volume, which depends on the UID alone; see Settings.LockNames.
+// lockName returns the name of the lock for the claim's volume. It depends only on the UID; see
+// Settings.LockNames.
 func (c *Controller) lockName(uid types.UID) string {
 	name, err := c.settings.VolumeName(uid)
 	if err != nil {
@@ -81,18 +88,21 @@ func (c *Controller) newPass(uid types.UID) *pass {
 	return p
 }
 
+// readClaim refreshes the pass's view of the cached claim.
 func (c *Controller) readClaim(p *pass) {
-	p.caughtUp = c.cache.CaughtUp(cluster.Claims) // first: the cache may catch up after it was read
+	// Ask this first. Otherwise the cache could catch up just after an outdated claim was read from it.
+	p.caughtUp = c.cache.CaughtUp(cluster.Claims)
 	p.cached = c.informers.ClaimByUID(p.uid)
 }
 
-// operation returns the operation of the state; zero for none.
+// operation returns the claim's CreateVolume operation, or the zero value if its state has none.
 func (p *pass) operation() provisioning.Operation {
 	op, _ := provisioning.OperationOf(p.state)
 	return op
 }
 
-// currentClaim returns the claim from the cache or, until that has caught up, from the API server; nil if it is gone.
+// currentClaim returns the claim from the cache or, until the cache has caught up, from the API
+// server. It returns nil if the claim is gone.
 func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
 	if p.caughtUp {
 		return p.cached, nil
@@ -100,7 +110,7 @@ func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.Persist
 	return c.liveClaim(ctx, p)
 }
 
-// currentPV is currentClaim for a PersistentVolume.
+// currentPV is like currentClaim, but returns a PersistentVolume.
 func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
 	if c.cache.CaughtUp(cluster.PVs) {
 		return c.cache.PV(name), nil

@@ -20,75 +20,86 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file answers the questions of the deleter, the protection of clone sources, and the event recorder.
+// This file answers the questions that the deleter, clone protection and the event recorder have
+// about operations. An operation is all CreateVolume calls for one claim, until its
+// PersistentVolume exists. It is recorded in a Lease, so that the next process can resume it.
 
 var _ optional.CloneOperations = (*Controller)(nil)
 
-// AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends. It is
-// for the deleter. Safe for concurrent use.
+// AwaitRecords blocks until the operations of earlier processes have been read, the store gives up
+// on reading them, or ctx ends. The deleter calls it. It is safe for concurrent use.
 func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx) }
 
-// Clones returns the operations that copy the volume of a claim, those of earlier processes included. released is when
-// that volume was released. It is for the deleter. Safe for concurrent use.
+// Clones returns the operations that clone the volume of the given claim, including those of
+// earlier processes. released is when that volume was released. The deleter calls it. It is safe
+// for concurrent use.
 func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clones []guard.Clone) {
-	// The recovered operations come first, because they get their state before they are dropped.
+	// Read the recovered operations first. An unfinished one gets its state before it is dropped
+	// from Recovered, so this order doesn't miss it.
 	plans := c.states.Recovered.Copying(of.UID)
 	for _, plan := range append(plans, c.states.PlansFrom(source.ClaimKey(of.Namespace, of.Name))...) {
-		if plan.SourceUID != of.UID { // a later claim has the name of the source
+		if plan.SourceUID != of.UID { // The source is another claim with the same name.
 			continue
 		}
+
 		clone := guard.Clone{Claim: claimstate.NameOf(plan.Claim)}
 		caughtUp := c.cache.CaughtUp(cluster.Claims)
-		if claim := c.informers.ClaimByUID(plan.Claim.UID); claimstate.IsBoundOrDeleted(claim) && (claim != nil || caughtUp) {
+		if claim := c.informers.ClaimByUID(plan.Claim.UID); claimstate.IsBoundOrDeleted(claim) &&
+			(claim != nil || caughtUp) {
+			// Nobody waits for this clone, so it delays the deletion only for a limited time.
 			clone.Until = released.Add(c.retryMax)
 		}
 		clones = append(clones, clone)
 	}
+
 	slices.SortFunc(clones, func(a, b guard.Clone) int { return strings.Compare(a.Claim.String(), b.Claim.String()) })
 	return clones
 }
 
-// ForSource reports whether this process has an outstanding operation that creates a volume from the source with that
-// source.Key, even if its claim is deleted. It returns true until the operations of earlier processes are read. Safe
-// for concurrent use.
+// ForSource reports whether this process has an unfinished operation that creates a volume from the
+// data source with the given source.Key, even if the operation's claim is deleted. It returns true
+// until the operations of earlier processes have been read. It is safe for concurrent use.
 func (c *Controller) ForSource(key string) bool {
 	return !c.operations.IsReady() || c.states.Recovered.FromSource(key) || c.states.HasSource(key)
 }
 
-// OperationEnded reports whether no Lease records the operation that created the volume of the claim. Until then the
-// volume must not be deleted, since a later process would create it again. It also returns true when waiting for the
-// API server is given up. If it returns false, the functions of OnOperationChange are called when that may have
-// changed. Safe for concurrent use.
+// OperationEnded reports whether the operation that created the claim's volume is no longer
+// recorded in any Lease. Until then the volume must not be deleted, because a later process would
+// recreate it. It also returns true once the store gives up waiting for the API server.
+//
+// If it returns false, the callbacks of OnOperationChange are called when the answer may have
+// changed. It is safe for concurrent use.
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
 
-// VolumeEnded is OperationEnded for the operation of the claim that has this volume name. An orphaned one does not hold
-// back the PersistentVolume that its claim was bound to.
+// VolumeEnded is like OperationEnded, but considers only the claim's operation for the given volume
+// name. If the claim was bound to another PersistentVolume, its leftover operation therefore
+// doesn't delay the deletion of that one.
 func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
 	return c.operations.VolumeEnded(claim, volumeName)
 }
 
-// Retain must return nil before a PersistentVolume that was changed to Retain loses its finalizer; see
-// operations.Store.Retain. Safe for concurrent use.
+// Retain must return nil before the finalizer is removed from a PersistentVolume whose reclaim
+// policy was changed to Retain; see operations.Store.Retain. It is safe for concurrent use.
 func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
 	c.endForeignRecords(pv)
 	return c.operations.Retain(pv.Name)
 }
 
-// OnOperationChange registers a function that is called when the operation of a claim may have ended. It must be called
-// before Run.
+// OnOperationChange registers a callback for when the operation of a claim may have ended. It must
+// be called before Run.
 func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
 	c.operationChanged = append(c.operationChanged, changed)
 }
 
-// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume, or whose
-// PersistentVolume the cache does not have yet, and that may have the data of v. Call it before the cache is read.
-// Safe for concurrent use.
+// UpcomingVolumes returns the volumes of other claims that may share data with v, and whose
+// PersistentVolume is about to be created or isn't cached yet. Call it before you read the cache of
+// PersistentVolumes. It is safe for concurrent use.
 func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
 	return c.sharing.Upcoming(v, claim)
 }
 
-// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with the
-// handle; "" if there is none. Safe for concurrent use.
+// UnsavedPV returns the name of a PersistentVolume that is about to be created for another claim
+// and has the given handle, or "" if there is none. It is safe for concurrent use.
 func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
 	if upcoming := c.UpcomingVolumes(provisioning.Volume{Handle: handle}, claim); len(upcoming) > 0 {
 		return upcoming[0].Name
@@ -96,19 +107,21 @@ func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
 	return ""
 }
 
-// Circumstances returns what this controller knows about a pending claim that may get an earlier volume. It sends no
-// request. Safe for concurrent use.
+// Circumstances returns what this controller knows about a pending claim that may be rebound to an
+// earlier volume. It sends no request, and is safe for concurrent use.
 func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
 	return c.rebinder.Circumstances(claim)
 }
 
-// PVExists must be called before a PersistentVolume is deleted. It ends the operation of its volume, which would create
-// the volume or the PersistentVolume again afterwards. The caller holds the lock of the volume.
+// PVExists must be called before a PersistentVolume is deleted. It ends the operation for that
+// volume, which would otherwise recreate the volume or the PersistentVolume afterwards. The caller
+// must hold the lock of the volume.
 func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) {
 	if pv.Spec.ClaimRef == nil || !c.instance.Owns(pv) {
 		return
 	}
 	c.operations.VolumeSaved(pv.Name)
+
 	uid := pv.Spec.ClaimRef.UID
 	p := c.newPass(uid)
 	open, isOpen := p.state.(provisioning.Uncertain)
@@ -122,13 +135,13 @@ func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) 
 	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(p.state):
 		c.resumeRecovered(ctx, p, op, pv)
 	default:
-		return
+		return // The claim has no operation for this volume.
 	}
 	c.claims.Add(uid)
 }
 
-// Waiting returns the claims that need a volume now, the oldest first. In node deployment it returns only those for
-// which this node is selected. Safe for concurrent use.
+// Waiting returns the claims that need a volume now, oldest first. With --node-deployment, it
+// returns only those for which this node is selected. It is safe for concurrent use.
 func (c *Controller) Waiting() []*corev1.PersistentVolumeClaim {
 	var waiting []*corev1.PersistentVolumeClaim
 	for _, claim := range c.informers.UnboundClaims() {
@@ -141,12 +154,15 @@ func (c *Controller) Waiting() []*corev1.PersistentVolumeClaim {
 
 func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
 	return c.settings.Need(provisioning.Candidate{
-		Claim: claim, Class: c.cache.Class(volume.ClassName(claim)), ExistingPV: c.reader.ExistingPV(claim),
+		Claim:      claim,
+		Class:      c.cache.Class(volume.ClassName(claim)),
+		ExistingPV: c.reader.ExistingPV(claim),
 	}).Need == provisioning.NewVolume
 }
 
-// Progress returns the claim with that UID if it still needs a volume or has an outstanding one, otherwise nil. calling
-// reports whether a CreateVolume call is running. Safe for concurrent use.
+// Progress returns the claim with the UID if it still needs a volume or has an unfinished
+// operation, and otherwise nil. calling reports whether a CreateVolume call is running. It is safe
+// for concurrent use.
 func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool) {
 	claim = c.informers.ClaimByUID(uid)
 	state := c.states.Get(uid)

@@ -17,11 +17,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// report tells the administrator to look for the volume of an operation.
+// report tells the administrator to look in the storage system for a volume that an operation may
+// have left behind. It logs an error, updates the metrics and records an event on the claim. If the
+// claim is deleted, the event goes on the operation's Lease instead. Without a Lease, the sidecar's
+// pod gets a copy.
 func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
-	v := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
+	reported := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
 	r.Event.Message = withNode(r.Event.Message, c.node)
-	message := c.logReport(volumeLogger(ctx, v.name, p.handle), r, v, r.Plan.SelectedNode)
+	message := c.logReport(volumeLogger(ctx, reported.name, p.handle), r, reported, r.Plan.SelectedNode)
 	event := r.Event
 	event.Message = message.WithClaim(r.Plan.Claim.Namespace, r.Plan.Claim.Name, text.MaxEventBytes).String()
 
@@ -37,18 +40,20 @@ func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report)
 	}
 }
 
-// ReportPV tells the administrator to look for the volume of a PersistentVolume that is removed without it. Safe for
-// concurrent use.
+// ReportPV tells the administrator to look for the volume of a PersistentVolume that is removed
+// without deleting the volume. It is safe for concurrent use.
 func (c *Controller) ReportPV(
 	ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event,
 ) {
-	v := reportedVolume{name: pv.Name, class: pv.Spec.StorageClassName}
+	reported := reportedVolume{name: pv.Name, class: pv.Spec.StorageClassName}
 	node := c.nodeOf(pv)
-	if node == c.node { // Otherwise the label would lead to another node's volume of the same name.
-		v.node = c.node
+	// Only this node's own volumes get the node label. For any other, the label would point to a
+	// different volume of the same name.
+	if node == c.node {
+		reported.node = c.node
 	}
 	event.Message = withNode(event.Message, node)
-	message := c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, v, "")
+	message := c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, reported, "")
 
 	// A claimRef without a UID only reserves the volume, for a PVC that may never have had it.
 	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
@@ -57,8 +62,9 @@ func (c *Controller) ReportPV(
 	event.Message = message.String()
 
 	c.events.Record(pv, event)
-	// The PV is about to vanish, and kubectl describe with it. But a driver that needs no Secret can
-	// cause a report for every volume, and those would crowd out the pod's other events.
+	// The PV is about to vanish, and then kubectl describe can't show its events, so the pod gets a
+	// copy. ReportNoSecret is exempt, because a driver that needs no Secret can cause it for every
+	// volume, which would crowd out the pod's other events.
 	if c.pod != nil && reason != provisioning.ReportNoSecret {
 		c.recordReport(c.pod, event)
 	}
@@ -68,8 +74,8 @@ func (c *Controller) recordReport(object runtime.Object, event provisioning.Even
 	c.leaseEvents.Event(object, event.Type, event.Reason, event.Message)
 }
 
-// recordEvent records an event on the claim. The failure of an operation whose claim is deleted goes
-// on its Lease too.
+// recordEvent records an event on the claim. If the claim is deleted and its operation is
+// unfinished, a Warning is recorded on the operation's Lease too.
 func (c *Controller) recordEvent(p *pass, event provisioning.Event) {
 	c.events.Record(p.claim, event)
 	if event.Type != corev1.EventTypeWarning || !mayRejectEvents(p.cached) || !provisioning.Outstanding(p.state) {
@@ -95,16 +101,19 @@ func mayRejectEvents(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil
 }
 
-// withNode says in a report where to look, unless node is empty. It comes first, because long
-// events are truncated.
+// withNode prefixes a report with the node on which to look, unless node is empty. The node comes
+// first because long events are truncated.
 func withNode(report, node string) string {
 	if node == "" {
 		return report
 	}
-	return fmt.Sprintf("On node %s (another node's local volume is a different one, even with the same name and handle): %s", node, report)
+	return fmt.Sprintf(
+		"On node %s (another node's local volume is a different one, even with the same name and handle): %s",
+		node, report)
 }
 
-// nodeOf returns the node that has the volume of pv, or "" in central mode or if that is unknown.
+// nodeOf returns the node that has the volume of pv. It returns "" without --node-deployment, or if
+// the node is unknown.
 func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 	if c.node == "" || c.instance.Owns(pv) {
 		return c.node
@@ -114,11 +123,14 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 }
 
 // logReport logs and counts a report, and returns the message of the event that the caller must record.
-func (c *Controller) logReport(logger klog.Logger, r provisioning.Report, v reportedVolume, selectedNode string) notice.Report {
+func (c *Controller) logReport(
+	logger klog.Logger, r provisioning.Report, reported reportedVolume, selectedNode string,
+) notice.Report {
 	logger.Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
-		"driver", c.settings.Driver, "volume", v.name, "class", v.class, "node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
-	c.metrics.latestReports.add(r.Reason, v)
+		"driver", c.settings.Driver, "volume", reported.name, "class", reported.class,
+		"node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
+	c.metrics.latestReports.add(r.Reason, reported)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
 
-	return notice.Report{Reason: string(r.Reason), Volume: v.name, Driver: c.settings.Driver, Text: r.Event.Message}
+	return notice.Report{Reason: string(r.Reason), Volume: reported.name, Driver: c.settings.Driver, Text: r.Event.Message}
 }

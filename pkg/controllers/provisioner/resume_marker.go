@@ -20,14 +20,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Pre-releases marked a claim with a finalizer and an annotation while they created its volume. This file resumes such
-// an operation and removes both.
+// Pre-releases of this sidecar marked a claim with a finalizer and an annotation while they created
+// its volume, instead of recording the operation in a Lease. This file resumes such an operation
+// and removes the marker.
 
-// formerMarker is the content of the annotation. Node is the node of the instance that has written it, if any.
+// formerMarker is the JSON value of the annotation.
 type formerMarker struct {
 	UID    types.UID `json:"uid"`
 	Driver string    `json:"driver"`
-	Node   string    `json:"node,omitempty"`
+	// Node is the node of the instance that wrote the marker. It is empty without node deployment.
+	Node string `json:"node,omitempty"`
 }
 
 // formerMarkerOf returns the marker of the claim, and whether this instance must remove it.
@@ -36,27 +38,32 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 	if !annotated && !slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress) {
 		return formerMarker{}, false
 	}
-	var m formerMarker
-	if err := json.Unmarshal([]byte(text), &m); err != nil || m.Driver == "" {
+
+	var marker formerMarker
+	if err := json.Unmarshal([]byte(text), &marker); err != nil || marker.Driver == "" {
+		// The marker doesn't name its driver, so the claim's provisioner removes it.
 		return formerMarker{}, c.settings.Ours(claim)
 	}
-	// Each instance resumes the operations of its node. If the claim is being deleted, any instance removes the marker.
+
+	// Each instance resumes the operations of its own node. If the claim is being deleted, any
+	// instance removes the marker.
 	node := c.node
-	return m, m.Driver == c.settings.Driver &&
-		(node == "" || m.Node == "" || m.Node == node || claim.DeletionTimestamp != nil)
+	return marker, marker.Driver == c.settings.Driver &&
+		(node == "" || marker.Node == "" || marker.Node == node || claim.DeletionTimestamp != nil)
 }
 
-// syncFormerMarker removes the marker from the claim. If its volume may exist, it first records the operation in a
-// Lease, and the operation continues like any other of an earlier process.
-func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMarker) loop.Result {
+// syncFormerMarker removes the marker from the claim. If the claim's volume may exist, it first
+// records the operation in a Lease, and the operation then continues like any other recovered one.
+func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, marker formerMarker) loop.Result {
 	claim := p.cached
 	node := c.node
-	ours := m.UID == claim.UID && c.settings.Ours(claim) && (node == "" || m.Node == node)
+	ours := marker.UID == claim.UID && c.settings.Ours(claim) && (node == "" || marker.Node == node)
 	if ours && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
-		if next, ok := c.recordMarked(ctx, p, m); !ok {
+		if next, ok := c.recordMarked(ctx, p, marker); !ok {
 			return next
 		}
 	}
+
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	_, err := cluster.UpdateClaim(ctx, c.client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
 		if _, marked := c.formerMarkerOf(live); !marked {
@@ -74,12 +81,13 @@ func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, m formerMark
 	return loop.RequeueAfter(0)
 }
 
-// recordMarked records the operation of a marked claim. Its request is planned again from the claim and its class. If
-// the operation cannot be recorded yet, it returns false and the result for the key.
-func (c *Controller) recordMarked(ctx context.Context, p *pass, m formerMarker) (loop.Result, bool) {
+// recordMarked plans the request of a marked claim again, and records the operation. It reports
+// whether the marker may be removed, which is also the case if the request can't be rebuilt. If it
+// returns false, the result tells the workqueue when to retry.
+func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMarker) (loop.Result, bool) {
 	claim := p.cached
 	settings := c.settings
-	settings.VolumeNameTemplate = volume.NameTemplate{} // pre-releases had none
+	settings.VolumeNameTemplate = volume.NameTemplate{} // Pre-releases had no name template.
 	volumeName, _ := settings.ClaimVolumeName(claim)
 
 	class := c.cache.Class(volume.ClassName(claim))
@@ -88,7 +96,8 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, m formerMarker) 
 		c.events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, cause))
 		return loop.Done(), true
 	}
-	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: m.Node, Outstanding: true})
+
+	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: marker.Node, Outstanding: true})
 	plan, _, err := provisioning.MakePlan(facts, settings)
 	switch {
 	case err != nil && facts.Unread():
@@ -99,13 +108,15 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, m formerMarker) 
 		c.events.Record(claim, provisioning.EventStuck(c.settings.Driver, volumeName, err.Error()))
 		return loop.Done(), true
 	}
+
 	waiting, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	switch status := c.operations.Record(waiting, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:
 		c.step(ctx, p, provisioning.Recovered{
-			Plan: plan, Unprotected: status.State == operations.Unprotected,
-			Progress: provisioning.Progress{RequestedAt: time.Now()},
+			Plan:        plan,
+			Unprotected: status.State == operations.Unprotected,
+			Progress:    provisioning.Progress{RequestedAt: time.Now()},
 		})
 	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
 		c.operations.Withdraw(claim.UID)

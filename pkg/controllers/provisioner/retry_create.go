@@ -17,12 +17,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// retryCreate continues an open operation as its claim wants it now.
+// retryCreate continues an open operation: an earlier CreateVolume call has ended without a final
+// answer, so the volume may exist. It reads the current claim, PersistentVolume and class, from which
+// the state machine decides whether to repeat the recorded request, send a new one, or give up.
 func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
 	recorded := s.Plan
 	if in := c.mustEnd(ctx, p); in != nil {
 		return c.step(ctx, p, in)
 	}
+
 	claim, claimErr := c.currentClaim(ctx, p)
 	pv, pvErr := c.currentPV(ctx, recorded.VolumeName())
 	if err := errors.Join(claimErr, pvErr); err != nil {
@@ -44,8 +47,9 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 		in.Changed = recorded.ClassChanged(class)
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	// The driver has refused the request. After any other answer the name stays, or a volume that has it could leak.
 	case s.Calls.LastInvalid && c.sharing.HasEarlierName(s.Plan):
+		// The driver has rejected the request, so it may switch to the name that the current flags
+		// produce. After any other answer the name must stay, or a volume with that name could leak.
 		recorded = withoutName(recorded)
 	default:
 		if blocked, next := c.pauses.StillBlocked(ctx, s.Blocked, claim, class); blocked {
@@ -60,7 +64,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 		defer cancel()
 		in = c.replan(reading, recorded, claim, class)
 		if reading.Err() != nil {
-			return loop.Requeue()
+			return loop.Requeue() // A shutdown has canceled the reads.
 		}
 	}
 	if in.Err != nil {
@@ -69,7 +73,8 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 	return c.step(ctx, p, in)
 }
 
-// endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is repeated.
+// endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is
+// repeated. An operation is orphaned if its claim is deleted or bound to another volume.
 func (c *Controller) endOfOrphan(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	if end := c.sharing.EndOfOrphan(op); end != nil {
 		klog.FromContext(ctx).Info("Ending an orphaned operation, because its request can select existing data",
@@ -79,7 +84,7 @@ func (c *Controller) endOfOrphan(ctx context.Context, op provisioning.Operation)
 	return c.endOnLostNode(ctx, op)
 }
 
-// replan reads what the living claim of an operation asks for now.
+// replan reads which request the claim of an open operation would send now.
 func (c *Controller) replan(
 	ctx context.Context, recorded *provisioning.Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) provisioning.Observed {
@@ -90,7 +95,8 @@ func (c *Controller) replan(
 	return in
 }
 
-// withoutName returns a copy of the plan for which provisioning.Replan chooses the name.
+// withoutName returns a copy of the plan without a volume name, so that provisioning.Replan chooses
+// one.
 func withoutName(plan *provisioning.Plan) *provisioning.Plan {
 	unnamed := *plan
 	unnamed.Request = provisioning.RequestWith(plan.Request, plan.Request.GetAccessibilityRequirements(), nil)
@@ -98,7 +104,8 @@ func withoutName(plan *provisioning.Plan) *provisioning.Plan {
 	return &unnamed
 }
 
-// prepareRetry gets everything ready for a further call of an open operation.
+// prepareRetry reads the Secret and protects the data source for a further call of an open
+// operation. If the call has to wait, it returns nil and sets p.next.
 func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisioning.PrepareCall) provisioning.Input {
 	op := p.operation()
 	if op.Recovered {
@@ -111,6 +118,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 			return provisioning.Stuck{Cause: cause}
 		}
 	}
+
 	plan, err := c.withFullTopology(ctx, call.Plan)
 	if err == nil {
 		p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, p.claim, op)
@@ -128,13 +136,15 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 	case err != nil:
 		return c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err})
 	}
+
 	if call.Changed {
-		c.claims.Forget(p.uid)
+		c.claims.Forget(p.uid) // A changed request starts with the shortest backoff.
 	}
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
 }
 
-// mustEnd returns the input for an operation that must not be continued, else nil.
+// mustEnd returns the input that ends an operation which this process must not continue, or nil if
+// it may continue.
 func (c *Controller) mustEnd(ctx context.Context, p *pass) provisioning.Input {
 	plan := p.operation().Plan
 	logger := volumeLogger(ctx, plan.VolumeName(), p.handle)

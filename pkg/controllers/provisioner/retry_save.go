@@ -16,7 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// syncUnsaved processes a key of the queue of unsaved PersistentVolumes. The key is the UID of the claim.
+// syncUnsaved retries a PersistentVolume that couldn't be saved after its volume was created. It
+// processes the workqueue c.unsaved, whose keys are the UIDs of claims.
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
 	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
 		c.saveOrder.remove(uid)
@@ -27,12 +28,13 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 			return next
 		}
 
+		// Whatever rejected the PersistentVolume may now allow others of its namespace too.
 		if _, saved := p.state.(provisioning.Saved); saved {
 			for _, neighbor := range c.saveOrder.moveAhead(p.claim.Namespace) {
 				c.unsaved.Add(neighbor)
 			}
 		}
-		if next != loop.Done() { // the queue of claims continues
+		if next != loop.Done() { // Any further work belongs to the queue of claims.
 			c.claims.AddAfter(uid, max(next.Delay(), c.retryStart))
 		}
 		return loop.Done()
@@ -47,6 +49,8 @@ func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 	}
 	ctx, span := c.claimSpan(withClaim(ctx, klog.KObj(p.claim)), spanSave, p)
 	defer span.End()
+
+	// An administrator or another process may have ended the operation in its Lease.
 	c.operations.Confirm(ctx, p.uid)
 	if in := c.mustEnd(ctx, p); in != nil {
 		return c.step(ctx, p, in)
@@ -59,8 +63,10 @@ func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 	return c.step(ctx, p, in)
 }
 
-// correctedClass returns the input that reopens the operation of a rejected PersistentVolume, or nil.
-// The PersistentVolume isn't retried meanwhile, so the claim must be able to send a request with a changed class.
+// correctedClass handles a rejected PersistentVolume whose StorageClass has changed, which may be
+// the fix. It returns the input that makes the state machine send a new CreateVolume request, or
+// else nil. The PersistentVolume isn't retried in the meantime, so this requires that the new
+// request can be built.
 func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
 	class := c.reader.ServedClass(s.Plan.Class.Name)
 	if !s.Plan.ClassChanged(class) {
@@ -73,8 +79,8 @@ func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning
 	if err != nil || provisioning.StandingOf(s.Plan, claim, class, c.node) != provisioning.Living {
 		return nil
 	}
-	// Admission rejects a create before it would show that the name is taken. That PersistentVolume
-	// would end an open operation, even if it has another volume.
+	// Admission rejects a create before the API server would report that the name is taken. An existing
+	// PersistentVolume of that name would end the reopened operation, even if it has another volume.
 	if pv, err := c.reader.PV(ctx, s.PV.Name); err != nil || pv != nil {
 		return nil
 	}
@@ -85,19 +91,22 @@ func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning
 	return nil
 }
 
-// saveFailed logs and counts a PersistentVolume that is not saved. It returns its input.
-func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, result provisioning.Input) provisioning.Input {
+// saveFailed logs and counts a PersistentVolume that was not saved, and returns result unchanged.
+func (c *Controller) saveFailed(
+	ctx context.Context, s provisioning.Unsaved, result provisioning.Input,
+) provisioning.Input {
 	c.metrics.saveFailed.Inc()
 	logger := volumeLogger(ctx, s.PV.Name, s.Handle)
-	retry := func(err error) {
+	logRetry := func(err error) {
 		trace.Fail(ctx, err)
 		logger.Error(err, "Cannot save PersistentVolume, trying again")
 	}
+
 	switch result := result.(type) {
 	case provisioning.PVRefused:
-		retry(result.Err)
+		logRetry(result.Err)
 	case provisioning.VolumeExtra:
-		retry(result.Err)
+		logRetry(result.Err)
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
 		logger.Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one")
@@ -108,7 +117,8 @@ func (c *Controller) saveFailed(ctx context.Context, s provisioning.Unsaved, res
 	return result
 }
 
-// classifySaveError returns the input for a PersistentVolume whose creation has failed with err.
+// classifySaveError returns the state machine's input for a PersistentVolume whose creation has
+// failed with err.
 func (c *Controller) classifySaveError(
 	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing, err error,
 ) provisioning.Input {
@@ -130,10 +140,12 @@ func (c *Controller) classifySaveError(
 	return refused
 }
 
-// isUnwanted is Unsaved.IsUnwanted for a PersistentVolume that the API server has rejected with err. It returns false
-// if err is temporary, if the PersistentVolume exists, or if that is unknown.
+// isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be
+// deleted with its volume as soon as it was saved. It returns false if err is temporary, if the
+// PersistentVolume exists, or if a read fails.
 func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Unsaved, err error) bool {
-	// A 404 for a create comes from something in front of the API server, which would also report the claim as gone.
+	// A 404 for a create comes from something in front of the API server, which would also report
+	// the claim as gone.
 	if !apierr.Refused(err) || apierrors.IsNotFound(err) {
 		return false
 	}
@@ -148,10 +160,11 @@ func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Uns
 	return err == nil && pv == nil
 }
 
-// unsavedFlowOf is flowOf for the queue of unsaved PersistentVolumes.
+// unsavedFlowOf is like flowOf, but for the queue of unsaved PersistentVolumes.
 func (c *Controller) unsavedFlowOf(uid types.UID) loop.Flow {
 	if c.saveOrder.isAhead(uid) {
-		return loop.Flow{Class: string(uid)} // In a class of its own, it waits for no other namespace.
+		// In a class of its own, the claim doesn't wait for the turns of other namespaces.
+		return loop.Flow{Class: string(uid)}
 	}
 	return c.flowOf(uid)
 }

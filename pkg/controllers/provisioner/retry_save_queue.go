@@ -11,21 +11,23 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// All unsaved PersistentVolumes share this limit, which is external-provisioner's default rate.
+// The retries of all PersistentVolumes that couldn't be saved share this limit, which is
+// external-provisioner's default rate.
 const (
 	failedSavesPerSecond = 5
 	failedSavesBurst     = 100
 )
 
-// saveLimit limits the retries of unsaved PersistentVolumes. Only failures count, so a policy that
-// rejects thousands causes little load, and they are saved at full speed once it allows them.
+// saveLimit limits the rate at which unsaved PersistentVolumes are retried. Only failures count, so
+// an admission policy that rejects thousands causes little load, and they are saved at full speed
+// once the policy allows them.
 type saveLimit struct{ failures *rate.Limiter }
 
 func newSaveLimit() saveLimit {
 	return saveLimit{rate.NewLimiter(failedSavesPerSecond, failedSavesBurst)}
 }
 
-// wait blocks until another retry may fail, or until ctx ends.
+// wait blocks until the limit has room for another failure, or until ctx ends.
 func (l saveLimit) wait(ctx context.Context) error {
 	for l.failures.Tokens() < 1 {
 		select {
@@ -40,16 +42,18 @@ func (l saveLimit) wait(ctx context.Context) error {
 // countFailure takes a token. Concurrent retries can overdraw the bucket, which prolongs the next wait.
 func (l saveLimit) countFailure() { l.failures.Reserve() }
 
-// aheadPerSuccess is how many PersistentVolumes of its namespace a successful retry moves ahead. With
-// two, a namespace that a policy has exempted is finished in a few rounds.
+// aheadPerSuccess is how many other PersistentVolumes of the same namespace a successful retry
+// moves ahead. With two, a namespace that a policy has exempted is finished in a few rounds.
 const aheadPerSuccess = 2
 
-// saveOrder chooses the unsaved PersistentVolumes that skip the turns of other namespaces. It
-// identifies them by their claim. Safe for concurrent use.
+// saveOrder chooses the unsaved PersistentVolumes that move ahead in the workqueue, where namespaces
+// otherwise take turns. It identifies them by the UID of their claim, and is safe for concurrent use.
 type saveOrder struct {
-	mu          sync.Mutex
+	mu sync.Mutex
+	// namespaceOf has every claim that waits for a retry.
 	namespaceOf map[types.UID]string
-	waiting     map[string]sets.Set[types.UID] // by namespace, without those that are ahead
+	// waiting has the same claims by namespace, except for those that were moved ahead.
+	waiting map[string]sets.Set[types.UID]
 }
 
 func newSaveOrder() *saveOrder {
@@ -60,7 +64,7 @@ func newSaveOrder() *saveOrder {
 func (o *saveOrder) add(claim *corev1.PersistentVolumeClaim) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, known := o.namespaceOf[claim.UID]; known { // It keeps its place if it is ahead.
+	if _, known := o.namespaceOf[claim.UID]; known { // A claim that was moved ahead keeps its place.
 		return
 	}
 	if o.waiting[claim.Namespace] == nil {

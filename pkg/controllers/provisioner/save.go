@@ -11,7 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// savePV creates the PersistentVolume of the claim's operation. It normally returns PVExists.
+// savePV creates the PersistentVolume for the volume that the driver has returned. It returns the
+// next input for the state machine, which is normally PVExists.
 func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 	s, ok := p.state.(provisioning.Unsaved)
 	if !ok {
@@ -45,7 +46,8 @@ func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Uns
 		}
 		isGone := live == nil || live.UID != p.uid
 
-		// The cache can be newer than that read by now, and neither a deletion nor a binding is ever undone.
+		// By now, the cache can be newer than that read. Neither a deletion nor a binding is ever
+		// undone, so it is enough if one of the two shows it.
 		wasCached := p.cached != nil
 		c.readClaim(p)
 		isOrphanedInCache := wasCached && s.IsOrphaned(p.cached)
@@ -58,17 +60,20 @@ func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Uns
 	return provisioning.Living, nil
 }
 
-// mustRereadClaim reports whether the cache isn't good enough to say if the claim needs the volume. For
-// an ordinary claim, it is.
+// mustRereadClaim reports whether it takes a read from the API server to know that the claim still
+// needs the volume. For an ordinary claim, the cache is enough.
 func mustRereadClaim(p *pass, s provisioning.Unsaved) bool {
 	// The cache of a new leader may not have the claim yet.
 	mayBeMissing := !p.caughtUp && p.cached == nil
-	// If the cache shows a claim that is gone, the volume is deleted as soon as it is saved.
+	// If the cache still shows a claim that is gone, the volume is deleted as soon as its
+	// PersistentVolume is saved. That is too risky for a volume that may already hold data.
 	return mayBeMissing || mayHoldData(s)
 }
 
 // trySave saves the PersistentVolume, unless its volume may be somebody else's.
-func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing) provisioning.Input {
+func (c *Controller) trySave(
+	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing,
+) provisioning.Input {
 	if in := c.sharing.WithholdIfTaken(ctx, s, standing); in != nil {
 		return in
 	}
@@ -79,7 +84,9 @@ func (c *Controller) trySave(ctx context.Context, p *pass, s provisioning.Unsave
 }
 
 // createPV sends the PersistentVolume to the API server.
-func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing) provisioning.Input {
+func (c *Controller) createPV(
+	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing,
+) provisioning.Input {
 	pv := s.ToSave(standing == provisioning.Orphaned)
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	if err != nil {
@@ -88,7 +95,7 @@ func (c *Controller) createPV(ctx context.Context, p *pass, s provisioning.Unsav
 	return provisioning.PVExists{Name: pv.Name}
 }
 
-// saved counts a saved PersistentVolume and returns the input for it.
+// saved notes that the PersistentVolume was saved, and returns the state machine's input for that.
 func (c *Controller) saved(p *pass, s provisioning.Unsaved) provisioning.PVExists {
 	c.operations.VolumeSaved(s.PV.Name)
 	c.failing.remove(p.uid)
@@ -96,8 +103,8 @@ func (c *Controller) saved(p *pass, s provisioning.Unsaved) provisioning.PVExist
 	return provisioning.PVExists{Name: s.PV.Name, Claim: p.cached}
 }
 
-// withGrantedFinalizers returns a copy of the PersistentVolume without the protection finalizer if this service account
-// has no permission to remove the finalizer later. external-provisioner before v5.0 added no finalizer either.
+// withGrantedFinalizers returns pv, or a copy without the protection finalizer if the sidecar has no
+// permission to remove the finalizer later. external-provisioner before v5.0 added no finalizer either.
 func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	if !c.finalizers.Denied() {
 		return pv

@@ -8,8 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// step feeds the input to the state machine and executes the resulting actions. Their result is the next
-// input, until there is none. It returns the result for the claim's key.
+// step feeds the input to the provisioning state machine and executes the resulting actions. Their
+// result is the next input, until there is none. The return value tells the workqueue whether and
+// when to retry the claim.
 //
 // doc.go traces a failure. An ordinary claim makes five transitions, the first four in a single call:
 //
@@ -28,7 +29,8 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 
 		in = nil
 		for _, action := range actions {
-			if in != nil { // That result would be lost. TestOnlyTheLastActionHasAResult rules it out.
+			// The earlier result would be lost. TestOnlyTheLastActionHasAResult rules this out.
+			if in != nil {
 				panic("only the last action of a step may have a result")
 			}
 			in = c.execute(ctx, p, action)
@@ -38,13 +40,14 @@ func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) l
 	if op, found := provisioning.OperationOf(p.state); found {
 		c.operations.SetProgress(p.uid, op.Progress)
 	}
+	// If too many operations have outlived their claims, queue the oldest so that they are ended.
 	for _, surplus := range c.states.EvictOrphans(time.Now()) {
 		c.claims.Add(surplus)
 	}
 	return p.next
 }
 
-// execute executes an action and returns its result, which is the next input; nil for none. No action calls step.
+// execute executes an action, and returns the next input or nil. No action calls step.
 func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.Action) provisioning.Input {
 	switch action := action.(type) {
 	// These actions have a result.
@@ -54,7 +57,8 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 		return c.createVolume(ctx, p)
 	case provisioning.SavePV:
 		in := c.savePV(ctx, p)
-		if _, refused := in.(provisioning.PVRefused); refused { // The retries of retry_save.go aren't attempts.
+		// This refusal counts as a failed attempt, unlike those of the retries in retry_save.go.
+		if _, refused := in.(provisioning.PVRefused); refused {
 			c.attemptFailed(p.claim, provisioning.ReasonNotSaved)
 		}
 		return in
@@ -65,7 +69,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.UnsetNode:
 		return c.unsetNode(ctx, p.claim, action.Node)
 
-	// These have none.
+	// These actions have no result.
 	case provisioning.WithdrawOperation:
 		c.operations.Withdraw(p.uid)
 	case provisioning.EndOperation:
@@ -84,13 +88,14 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	return nil
 }
 
+// requeue translates the state machine's Requeue action into a result for the workqueue.
 func requeue(r provisioning.Requeue) loop.Result {
 	switch r.Delay {
 	case provisioning.DelayBusy:
 		return loop.RequeueBusy()
 	case provisioning.DelayExactly:
 		return loop.RequeueAfter(r.After)
-	case provisioning.DelayBackoff: // This is the default, below.
+	case provisioning.DelayBackoff: // The return statement below handles this default.
 	}
 	return loop.Requeue()
 }

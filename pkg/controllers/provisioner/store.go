@@ -12,7 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// operationStore records operations. It is implemented by operations.Store, which describes the methods.
+// operationStore records unfinished CreateVolume operations in Leases, so that another process can
+// resume them after a crash. It is implemented by operations.Store, which documents the methods.
 type operationStore interface {
 	Run(ctx context.Context)
 	Ready(ctx context.Context)
@@ -35,7 +36,8 @@ type operationStore interface {
 	Retain(name string) error
 }
 
-// noOperationStore is the operationStore if operations are not recorded.
+// noOperationStore is used if operations are not recorded. It allows every CreateVolume call, and
+// never delays a deletion.
 type noOperationStore struct{}
 
 func (noOperationStore) Run(ctx context.Context)                      { <-ctx.Done() }
@@ -62,18 +64,20 @@ func (noOperationStore) Rewrite(context.Context, operations.Operation) operation
 	return operations.Status{State: operations.Unprotected}
 }
 
-// newOperationStore returns a store that notifies the listener of changes. If cfg.Operations is nil, it returns a
-// noOperationStore.
+// newOperationStore returns a store that notifies the listener of changes. If cfg.Operations is
+// nil, it returns a noOperationStore.
 func newOperationStore(cfg Config, listener operations.Listener) (operationStore, error) {
 	if cfg.Operations == nil {
 		return noOperationStore{}, nil
 	}
-	with := *cfg.Operations
-	with.Listener = listener
-	store, err := operations.New(with)
+
+	storeConfig := *cfg.Operations
+	storeConfig.Listener = listener
+	store, err := operations.New(storeConfig)
 	if err != nil {
 		return nil, err
 	}
+
 	if cfg.Registerer != nil {
 		if err := store.Register(cfg.Registerer); err != nil {
 			return nil, fmt.Errorf("register metrics of operations: %w", err)

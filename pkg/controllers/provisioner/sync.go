@@ -13,9 +13,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// syncClaim processes a key of the queue of claims.
+// syncClaim processes the claim with the UID, which a worker has taken from the workqueue. The
+// result tells the workqueue whether and when to retry.
 func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
-	// This blocks only during a stop, whose tasks count as workers.
+	// This blocks only during a shutdown, whose tasks count as workers.
 	if c.busyWorkers.Acquire(ctx, 1) != nil {
 		return loop.Requeue()
 	}
@@ -24,13 +25,15 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 
 	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) loop.Result {
 		defer func() {
+			// A claim that waits for its turn at a data source must keep its place in line.
 			if !p.awaitsTurn {
 				c.sourceLimiter.Release(uid, p.operation())
 			}
 		}()
 
 		next := c.sync(ctx, p)
-		if _, unsaved := p.state.(provisioning.Unsaved); unsaved { // The other queue takes over; see retry_save.go.
+		// The queue of unsaved PersistentVolumes takes over; see retry_save.go.
+		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
 			c.saveOrder.add(p.claim)
 			c.unsaved.Add(uid)
 			next = loop.Done()
@@ -42,8 +45,8 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	})
 }
 
-// sync chooses what to do from the state of the claim. An ordinary claim comes here without a state to
-// get its volume, and again as Saved to be forgotten.
+// sync chooses what to do from the provisioning state of the claim. An ordinary claim comes here
+// first without a state, to get its volume, and again in the state Saved, to be forgotten.
 func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	if err := c.resumeIfRecovered(ctx, p); err != nil {
 		return loop.Requeue()
@@ -61,17 +64,19 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	case provisioning.Uncertain:
 		return c.retryCreate(ctx, p, s)
 	case provisioning.Unsaved:
-		return loop.Done() // The queue of unsaved PersistentVolumes has it.
-	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode: // The claim has no operation.
-	case provisioning.Beginning, provisioning.Creating: // These states never outlast a pass.
+		return loop.Done() // The queue of unsaved PersistentVolumes retries it.
+	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
+		// The claim has no CreateVolume operation, so the code below decides whether to start one.
+	case provisioning.Beginning, provisioning.Creating:
+		// These states can't occur here, because they end before a worker releases the lock.
 	}
 
 	if p.cached == nil { // The claim is gone, or doesn't name this driver yet.
 		next := c.notNeeded(ctx, p)
 		return cmp.Or(c.rebinder.SyncUnassigned(ctx, p.uid), next)
 	}
-	if m, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
-		return c.syncFormerMarker(ctx, p, m)
+	if marker, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
+		return c.syncFormerMarker(ctx, p, marker)
 	}
 	return c.provisionIfNeeded(ctx, p)
 }
@@ -96,7 +101,8 @@ func (c *Controller) provisionIfNeeded(ctx context.Context, p *pass) loop.Result
 	p.claim = claim
 
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
-	// Any other claim may get an earlier volume, even if it can't get a new one.
+	// Unless the claim already has a PersistentVolume of its own, it may be rebound to the volume
+	// of an earlier claim with its name, even if it can't get a new volume.
 	awaitsOwnPV := result.Need == provisioning.NoVolumeFailed && isReservedFor(existingPV, claim)
 	if !awaitsOwnPV {
 		next, provision := c.rebinder.Offer(ctx, claim, class)
@@ -129,11 +135,14 @@ func (c *Controller) skip(ctx context.Context, p *pass, result provisioning.Need
 		c.metrics.provisionFailed(p.claim)
 		c.ignored(p.claim, result.Ignored)
 	case provisioning.NoVolume, provisioning.NewVolume:
+		// NoVolume isn't counted, and the caller handles NewVolume.
 	}
 	klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
 	return c.notNeeded(ctx, p)
 }
 
+// missingClass counts a failed attempt for a claim whose StorageClass doesn't exist. It logs the
+// error only the first time.
 func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
 	claim := p.claim
 	if s, ok := p.state.(provisioning.Skipped); !ok || s.Populator {

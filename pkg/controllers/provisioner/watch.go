@@ -17,7 +17,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// listen registers the event handlers. They fill the queues.
+// listen registers the informers' event handlers, which fill the workqueues. In each handler, old
+// is nil when the object was added, and now is nil when it was deleted.
 func (c *Controller) listen(ctx context.Context) error {
 	_, errClass := c.informers.OnClass(func(old, now *storagev1.StorageClass) { c.onClass(ctx, old, now) })
 	_, errPV := c.informers.OnPV(c.onPV)
@@ -25,7 +26,7 @@ func (c *Controller) listen(ctx context.Context) error {
 	return errors.Join(errClass, errPV, errClaim)
 }
 
-// onClaim queues claims that may need a volume or that have a state.
+// onClaim queues a claim that may need a volume, or for which the controller has a provisioning state.
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	c.sources.OnClaim(old, now)
 	if now == nil {
@@ -41,7 +42,8 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	switch {
 	case marked, state != nil:
 		c.claims.Add(now.UID)
-	case now.Spec.VolumeName != "", !c.settings.Ours(now): // It needs nothing from this driver.
+	case now.Spec.VolumeName != "", !c.settings.Ours(now):
+		// The claim already has a volume, or doesn't name this driver as its provisioner.
 	case c.isOfOtherNode(now):
 		c.leaveToOtherNode(now)
 	default: // An ordinary claim starts here.
@@ -53,9 +55,10 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.rebinder.OnClaimDeleted(old)
 	c.forgetClaim(old.UID)
-	c.claims.Forget(old.UID) // An operation that is now orphaned starts with the shortest backoff.
+	// An operation that continues without its claim starts with the shortest backoff.
+	c.claims.Forget(old.UID)
 
-	// An open operation learns of the deletion at its next attempt, unless it waits for a node.
+	// An unfinished operation notices the deletion at its next retry, unless it waits for a node.
 	state := c.states.Get(old.UID)
 	op, hasOperation := provisioning.OperationOf(state)
 	hasOnlyState := state != nil && !hasOperation
@@ -75,7 +78,8 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// onPVAdded ends the operations of the volume, which another process may have saved.
+// onPVAdded ends the CreateVolume operations for the volume, whose PersistentVolume another process
+// may have saved.
 func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	if pv.Spec.ClaimRef == nil {
@@ -92,7 +96,8 @@ func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	}
 }
 
-// onPVDeleted queues a claim that wasn't bound to pv yet, because it may get no other event.
+// onPVDeleted queues the claim that pv refers to if it wasn't bound yet, because that claim may get
+// no other event.
 func (c *Controller) onPVDeleted(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	c.sharing.OnPVRemoved(pv)
@@ -116,17 +121,18 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 		c.metrics.labels.ForgetClass(old.Name)
 		return
 	}
+
 	if now.Provisioner == c.settings.Driver && volume.HasDeprecatedFSType(now.Parameters) {
 		klog.FromContext(ctx).Info("StorageClass has a deprecated parameter",
 			"class", now.Name, "parameter", wellknown.DeprecatedParamFSType, "use", wellknown.ParamFSType)
 	}
 	if old != nil && old.ResourceVersion == now.ResourceVersion {
-		return
+		return // This is only a resync.
 	}
 
 	waiting := c.states.Where(func(s provisioning.State) bool { return waitsForClass(s, now) })
-	// A final error leaves no state. Mere updates don't count for such a claim, because a controller
-	// might change the annotations of the class constantly.
+	// A claim that has failed with a final error has no state. It is queued only for a new class and
+	// not for an update, because a controller might change the annotations of the class constantly.
 	if isRecreated := old == nil || old.UID != now.UID; isRecreated {
 		hasState := func(claim types.UID) bool { return c.states.Get(claim) != nil }
 		waiting = append(waiting, slices.DeleteFunc(c.failing.claimsOf(now.Name), hasState)...)
@@ -136,6 +142,7 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	}
 }
 
+// waitsForClass reports whether a claim in state s should be retried now that the class has changed.
 func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
 	if volume.ClassName(provisioning.ClaimOf(s)) != class.Name {
 		return false
@@ -149,11 +156,14 @@ func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
 		return blocked
 	}
 
-	// The cache has a class before its handlers are called, so the event may be for the version that the plan has already.
+	// The cache has a class before its handlers are called, so the event may be for the version
+	// that the plan already has.
 	if claimstate.SameClassVersion(op.Plan.Class, class) {
 		return false
 	}
-	// An orphaned operation needs its class only to name the secret, and may end if the class has changed.
+
+	// An orphaned operation, whose claim no longer needs the volume, needs its class only to name
+	// the Secret. It may also end if the class has changed.
 	isOrphaned := !op.Progress.OrphanedSince.IsZero()
 	isStuck := !op.ReportedAt.IsZero()
 	return !isOrphaned || isStuck || op.Plan.ClassChanged(class)
