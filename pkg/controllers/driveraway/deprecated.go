@@ -13,17 +13,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 )
 
-// Config describes a Controller. All fields but Pod are required.
+// Config describes a Controller. All fields except Pod are required.
 type Config struct {
 	// Driver is the name of the CSI driver.
 	Driver string
-	// Away returns when the driver was disconnected, or the zero time, and why the last attempt to connect failed.
+	// Away returns when the driver was disconnected, and why the last attempt to connect failed.
+	// The time is zero while the driver is connected.
 	Away func() (since time.Time, why error)
 	// Waiting returns the claims that wait for the driver, the oldest first.
 	Waiting func() []*corev1.PersistentVolumeClaim
 	// Recorder records the events.
 	Recorder record.EventRecorder
-	// Pod gets an event with the number of claims if too many wait for each to get one.
+	// Pod is the sidecar's own pod. If too many claims are waiting for each to get an event, the
+	// pod gets one with their number.
 	Pod *corev1.ObjectReference
 }
 
@@ -33,7 +35,11 @@ type Controller struct{ inner driveraway.Controller }
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
 	inner, err := driveraway.New(driveraway.Config{
-		Driver: cfg.Driver, Away: cfg.Away, Waiting: cfg.Waiting, Recorder: cfg.Recorder, Pod: cfg.Pod,
+		Driver:   cfg.Driver,
+		Away:     cfg.Away,
+		Waiting:  cfg.Waiting,
+		Recorder: cfg.Recorder,
+		Pod:      cfg.Pod,
 	})
 	if err != nil {
 		return nil, err
@@ -41,5 +47,6 @@ func New(cfg Config) (*Controller, error) {
 	return &Controller{*inner}, nil
 }
 
-// Run checks the driver until stop ends. It may be called again after it has returned.
+// Run checks the connection to the driver until stop is canceled. It may be called again after it
+// has returned.
 func (c *Controller) Run(stop, work context.Context) error { return c.inner.Run(stop, work) }

@@ -1,2 +1,3 @@
-// Package shared has the dependencies that the controllers which create and delete volumes have in common.
+// Package shared holds the dependencies that the provisioner and the deleter have in common, such
+// as API clients, the event recorder and the locks on volume names.
 package shared

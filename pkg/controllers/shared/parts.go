@@ -21,44 +21,51 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// Parts are the common dependencies. Create them with New. Optional fields may be set before the first controller is created.
+// Parts are the dependencies that the controllers which create and delete volumes have in common.
+// Create them with New. Optional fields may be set before the first controller is created.
 type Parts struct {
-	// Reader reads the input of decisions. Its caches must have synced before a controller runs.
+	// Reader reads the objects that the controllers base their decisions on. Its caches must have
+	// synced before a controller runs.
 	Reader *lookup.Reader
 	// Events records events on claims and PersistentVolumes.
 	Events *events.Recorder
 	// Background is a client with its own rate limit, for requests that no claim waits for.
 	Background kubernetes.Interface
-	// PVAccess knows which verbs on PersistentVolumes are denied.
+	// PVAccess tracks which verbs on PersistentVolumes the sidecar has no permission for.
 	PVAccess *cluster.Access
 	// Finalizers changes the finalizers of PersistentVolumes.
 	Finalizers *cluster.PVFinalizers
-	// Locks has a lock for each volume name. Drivers identify a volume by its name, and two claims may have the same one if names are short
-	// (--volume-name-uuid-length).
+	// Locks has a lock for each volume name. Drivers identify a volume by its name, and two claims
+	// may get the same name if names are short (--volume-name-uuid-length).
 	Locks *loop.Locks
-	// Deletions keeps CreateVolume and DeleteVolume calls for one directory apart.
+	// Deletions keeps CreateVolume and DeleteVolume calls for the same directory from overlapping.
 	Deletions *deletions.Tracker
-	// RetryStart and RetryMax bound the exponential back-off (--retry-interval-start, --retry-interval-max).
-	RetryStart, RetryMax time.Duration
+	// RetryStart is the first delay of the exponential backoff (--retry-interval-start).
+	RetryStart time.Duration
+	// RetryMax is the longest delay of the backoff (--retry-interval-max).
+	RetryMax time.Duration
 
-	// Observer is notified of volumes. Default: none.
+	// Observer is notified of created and deleted volumes. The default does nothing.
 	Observer Observer
-	// Tracer, optional, creates a span for each attempt.
+	// Tracer is optional, and creates a span for each attempt.
 	Tracer *trace.Tracer
-	// Registerer, optional, registers the metrics.
+	// Registerer is optional, and registers the metrics.
 	Registerer prometheus.Registerer
-	// Gate, optional, blocks while the driver is disconnected; see loop.Config.
+	// Gate is optional, and blocks the workers while the driver is disconnected; see loop.Config.
 	Gate func(ctx context.Context) error
-	// WithMigrated returns the context for a call of the driver. migrated is true for a volume of the in-tree plugin. Default: ctx itself.
+	// WithMigrated returns the context for a call to the driver. migrated is true for a volume of
+	// an in-tree plugin that was migrated to CSI. The default returns ctx itself.
 	WithMigrated func(ctx context.Context, migrated bool) context.Context
 }
 
-// Observer is notified of volumes. Its methods must not block, and may be called concurrently.
+// Observer is notified of created and deleted volumes, for example to refresh the storage capacity.
+// Its methods must not block, and may be called concurrently.
 type Observer interface {
-	// VolumeCreated and VolumeDeleted get the node affinity of the PersistentVolume, nil for none.
+	// VolumeCreated and VolumeDeleted get the node affinity of the PersistentVolume, which may be nil.
 	VolumeCreated(class string, affinity *corev1.VolumeNodeAffinity)
 	VolumeDeleted(class string, affinity *corev1.VolumeNodeAffinity)
-	// CreateFailed is called for a failed CreateVolume call, and for a claim that needs a change or another node.
+	// CreateFailed is called for a failed CreateVolume call, and for a claim that needs a change or
+	// another node.
 	CreateFailed(class string)
 }
 
@@ -68,18 +75,28 @@ func (noObserver) VolumeCreated(string, *corev1.VolumeNodeAffinity) {}
 func (noObserver) VolumeDeleted(string, *corev1.VolumeNodeAffinity) {}
 func (noObserver) CreateFailed(string)                              {}
 
-// New returns the Parts. All arguments are required.
-func New(reader *lookup.Reader, recorder *events.Recorder, background kubernetes.Interface, retryStart, retryMax time.Duration) *Parts {
+// New returns Parts with defaults for the optional fields. All arguments are required.
+func New(
+	reader *lookup.Reader, recorder *events.Recorder, background kubernetes.Interface, retryStart, retryMax time.Duration,
+) *Parts {
 	access := cluster.NewAccess(background, cluster.PVResource(), metav1.NamespaceAll)
 	return &Parts{
-		Reader: reader, Events: recorder, Background: background, PVAccess: access, Finalizers: cluster.NewPVFinalizers(access),
-		Locks: &loop.Locks{}, Deletions: &deletions.Tracker{}, RetryStart: retryStart, RetryMax: retryMax,
+		Reader:       reader,
+		Events:       recorder,
+		Background:   background,
+		PVAccess:     access,
+		Finalizers:   cluster.NewPVFinalizers(access),
+		Locks:        &loop.Locks{},
+		Deletions:    &deletions.Tracker{},
+		RetryStart:   retryStart,
+		RetryMax:     retryMax,
 		Observer:     noObserver{},
 		WithMigrated: func(ctx context.Context, _ bool) context.Context { return ctx },
 	}
 }
 
-// CheckRequired returns an error that names the missing fields of a Config. The keys are the names of its required fields.
+// CheckRequired returns an error that names the missing fields of a Config, or nil if there are
+// none. missing maps the name of each required field to whether it is unset.
 func CheckRequired(missing map[string]bool) error {
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(missing)) {
