@@ -47,6 +47,5 @@ func New(cfg Config) (*Controller, error) {
 	return &Controller{*inner}, nil
 }
 
-// Run checks the connection to the driver until stop is canceled. It may be called again after it
-// has returned.
+// Run checks the connection to the driver until stop ends. It may be called again after it returns.
 func (c *Controller) Run(stop, work context.Context) error { return c.inner.Run(stop, work) }

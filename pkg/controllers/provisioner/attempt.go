@@ -29,8 +29,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	defer cancel()
 	facts, plan, err := c.plan(reading, claim, class)
 	if reading.Err() != nil {
-		// A shutdown has canceled the reads. The next process repeats them.
-		return loop.Requeue()
+		return loop.Requeue() // A shutdown has canceled the reads. The next process repeats them.
 	}
 	c.causes.Observe(facts, err) // If an object is missing, this queues the claim when it appears.
 	if err != nil {
@@ -82,8 +81,7 @@ func (c *Controller) prepare(
 	defer cancel()
 
 	secret, err := c.readSecret(ctx, plan)
-	// The Secret is read first, so that a claim whose Secret is missing doesn't block the deletion
-	// of its data source.
+	// The Secret comes first, so that a claim without one doesn't block the deletion of its source.
 	if err != nil {
 		c.causes.AwaitSecret(plan, nil, err)
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
@@ -126,8 +124,7 @@ func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning
 	})
 }
 
-// fail logs and counts an attempt that failed before the driver was called, and passes the failure
-// to the state machine.
+// fail logs and counts an attempt that failed before the driver was called, and then calls step.
 func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
 	return c.step(ctx, p, c.noteFailure(ctx, provisioning.Failed{Claim: p.claim, Err: err}))
 }

@@ -33,12 +33,10 @@ import (
 // Once a PersistentVolume is saved for a claim that needs it, the deleter is responsible for the
 // volume. The reclaim policy then applies, even if the claim is deleted before it is bound.
 
-// cleanupTries is the maximum number of attempts to delete an unusable volume before the operation
-// continues.
+// cleanupTries limits the attempts to delete an unusable volume before the operation continues.
 const cleanupTries = 5
 
-// cleanUpUnusable deletes or keeps the volume that the call has returned. flaw says why the volume
-// is unusable.
+// cleanUpUnusable deletes or keeps the volume that the call has returned. flaw says why it is unusable.
 func (c *Controller) cleanUpUnusable(
 	ctx context.Context, p *pass, call provisioning.Call, flaw error,
 ) provisioning.Input {

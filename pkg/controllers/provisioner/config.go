@@ -39,8 +39,7 @@ type Informers interface {
 	OnClass(cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 }
 
-// Ownership decides which instance provisions a claim when the sidecar runs on every node
-// (--node-deployment).
+// Ownership decides which instance provisions a claim if each node runs one (--node-deployment).
 type Ownership interface {
 	// Own reports whether this instance provisions the claim. If it doesn't, next tells the workqueue
 	// when to retry, and other reports whether the claim certainly belongs to another node.
@@ -58,8 +57,8 @@ type Config struct {
 	Driver    VolumeDriver
 	// LeaseEvents records events on the Leases of operations, and on Pod.
 	LeaseEvents record.EventRecorder
-	// Pod is the sidecar's own pod, and is optional. It gets a copy of events that ask an
-	// administrator to look for the volume of a PersistentVolume.
+	// Pod is the sidecar's own pod, and is optional. It gets a copy of some of the events that ask
+	// an administrator to look for a volume; see report.go.
 	Pod *corev1.ObjectReference
 	// Operations configures how CreateVolume operations are recorded in Leases. New sets its
 	// Listener. If it is nil, nothing is recorded, and a process that is killed during a call may

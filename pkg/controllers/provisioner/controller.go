@@ -41,8 +41,7 @@ const (
 )
 
 // Controller creates a volume and a PersistentVolume for each claim that needs them. Create it with
-// New. Its unexported methods may be called concurrently for different claims, each with the lock
-// of the claim's volume held.
+// New. Its unexported methods may run concurrently for different claims, each under its volume's lock.
 type Controller struct {
 	client     kubernetes.Interface
 	reader     *lookup.Reader
@@ -82,11 +81,9 @@ type Controller struct {
 	locks      *loop.Locks
 	deletions  *deletions.Tracker
 
-	// claims is the main workqueue. Its keys are UIDs, because a new claim may get the name of a
-	// deleted one.
+	// claims is the main workqueue. Its keys are UIDs, because a new claim may reuse a name.
 	claims *loop.Loop[types.UID]
-	// unsaved is the workqueue of the claims whose volume exists, but whose PersistentVolume
-	// couldn't be saved yet.
+	// unsaved is the workqueue of the claims whose PersistentVolume couldn't be saved yet.
 	unsaved   *loop.Loop[types.UID]
 	saveLimit saveLimit
 	saveOrder *saveOrder
@@ -111,8 +108,7 @@ type Controller struct {
 	recording bool
 	// operationChanged holds the callbacks that were registered with OnOperationChange.
 	operationChanged []func(claim types.UID)
-	// calledAtStop holds the UIDs of the claims that have no record in a Lease, and that have had
-	// their one further call during the shutdown.
+	// calledAtStop has the UIDs of the claims without a Lease that have had their one call at shutdown.
 	calledAtStop sync.Map
 }
 

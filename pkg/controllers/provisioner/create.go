@@ -93,8 +93,7 @@ func (c *Controller) acceptVolume(
 	return provisioning.Created{PV: pv, Handle: p.handle}
 }
 
-// describeCall translates the result of CreateVolume for the state machine. wasSent is false if the
-// request never reached the driver.
+// describeCall translates the result of CreateVolume for the state machine.
 func describeCall(plan *provisioning.Plan, start time.Time, err error) (call provisioning.Call, wasSent bool) {
 	known, classified := errors.AsType[*outcome.Error](err)
 	if classified && known.Outcome == outcome.Unchanged {

@@ -43,10 +43,10 @@ type failing struct {
 	byUID map[types.UID]failure
 }
 
-// failure describes the last failed attempt of a claim.
+// failure describes the failed attempts of a claim.
 type failure struct {
 	class string
-	// node is the node that was selected for the claim at the time.
+	// node is the claim's selected node at the last failure.
 	node string
 	// firstAt is when the claim began to fail, and lastAt is when it last failed.
 	firstAt time.Time

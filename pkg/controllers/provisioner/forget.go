@@ -26,9 +26,8 @@ func (c *Controller) syncSaved(ctx context.Context, p *pass, s provisioning.Save
 	return c.provisionIfNeeded(ctx, p)
 }
 
-// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its
-// PersistentVolume. Until then, only the state tells the deleter and other claims that the volume
-// and its directory are in use.
+// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PV.
+// Until then, only the state tells the deleter and other claims that volume and directory are in use.
 func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
 	if c.cache.PV(s.PV) != nil {
 		return c.notNeeded(ctx, p)
@@ -55,10 +54,9 @@ func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
 	return c.step(ctx, p, provisioning.NotNeeded{})
 }
 
-// needsNewVolume reports whether the claim needs another volume, because its saved PersistentVolume
-// is gone or no longer refers to it. If it doesn't, next tells the workqueue when to retry. The
-// caches may lag, so a missing PersistentVolume is confirmed with the API server, as is the fact
-// that the claim is neither bound nor being deleted.
+// needsNewVolume reports whether the claim needs another volume, because its saved PV is gone or no
+// longer refers to it. If not, next tells the workqueue when to retry. The caches may lag, so the API
+// server must confirm that a PV is missing, and that its claim is neither bound nor being deleted.
 func (c *Controller) needsNewVolume(
 	ctx context.Context, s provisioning.Saved, claim *corev1.PersistentVolumeClaim,
 ) (needed bool, next loop.Result) {

@@ -40,8 +40,7 @@ func (c *Controller) claimSpan(ctx context.Context, name string, p *pass) (conte
 	claim := p.claim
 	pvName, _ := c.settings.ClaimVolumeName(claim)
 	if plan := p.operation().Plan; plan != nil {
-		// An operation keeps its volume name, even if the flags have changed since it began.
-		pvName = plan.VolumeName()
+		pvName = plan.VolumeName() // An operation keeps its volume name even if the flags change.
 	}
 
 	return c.tracer.Start(ctx, name, trace.Subject{

@@ -128,7 +128,6 @@ func (m *metrics) gauges(states *claimstate.Table, failing *failing) []prometheu
 	return []prometheus.Collector{outstanding, claimsFailing, savesFailing}
 }
 
-// newReported returns the counter of the volumes that the sidecar has given up on.
 func newReported() *prometheus.CounterVec {
 	reported := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Subsystem: "controller",
@@ -145,8 +144,7 @@ func newReported() *prometheus.CounterVec {
 	return reported
 }
 
-// labelsOf returns the labels for the library's metrics. Like the library, it ignores annotations
-// and dataSourceRef.
+// labelsOf returns the labels of the library's metrics, which ignore annotations and dataSourceRef.
 func labelsOf(claim *corev1.PersistentVolumeClaim) series.Labels {
 	var labels series.Labels
 	if claim.Spec.StorageClassName != nil {

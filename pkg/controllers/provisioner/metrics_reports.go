@@ -11,8 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// reportsPerReason is the maximum number of volumes that the gauge of latestReports names for each
-// reason.
+// reportsPerReason is the maximum number of volumes that latestReports names for each reason.
 const reportsPerReason = 20
 
 // reportedVolume holds the metric labels for a report, which asks an administrator to look for a
@@ -46,8 +45,7 @@ func newLatestReports(driver string) *latestReports {
 	}
 }
 
-// add exports the current time for the volume. If the reason then has too many volumes, its oldest
-// series is removed.
+// add exports the current time for the volume, and drops the reason's oldest series if it has too many.
 func (l *latestReports) add(reason provisioning.ReportReason, v reportedVolume) {
 	// The API server hasn't validated the names that come from the record in a Lease.
 	v.name = text.Cut(v.name, validation.DNS1123SubdomainMaxLength)

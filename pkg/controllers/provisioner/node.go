@@ -30,9 +30,8 @@ import (
 // This file has the rules for a claim's selected node: which instance serves the claim when the
 // sidecar runs on every node (node deployment), and what happens if the node is full or gone.
 
-// contendFor reports whether this instance provisions the claim, as a central one always does. In
-// node deployment, it may first try to select its own node for the claim. If it returns false, next
-// tells the workqueue when to retry.
+// contendFor reports whether this instance provisions the claim, as a central one always does. In node
+// deployment, it may first try to select its own node. If isOurs is false, next says when to retry.
 func (c *Controller) contendFor(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (isOurs bool, next loop.Result) {
@@ -129,9 +128,8 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }
 
-// warnIfUnreachable records a Warning on a claim that still needs its new volume if no node can
-// reach that volume. The PersistentVolume is saved anyway, because some drivers always put a copy
-// next to its source, and would do so again.
+// warnIfUnreachable warns a claim that needs its new volume if no node can reach it. The PV is
+// saved anyway, because some drivers always put a copy next to its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
 	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) &&
 		!claimstate.IsBoundOrDeleted(p.cached) {
@@ -146,8 +144,7 @@ func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, acc
 	}
 }
 
-// isOfOtherNode reports whether this instance runs on one node and another node is selected for the
-// claim.
+// isOfOtherNode reports whether, in node deployment, another node is selected for the claim.
 func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	selected := claim.Annotations[wellknown.AnnSelectedNode]
 	return c.node != "" && selected != "" && selected != c.node
@@ -177,9 +174,8 @@ func (c *Controller) awaitNode(
 	return next
 }
 
-// lostNodeGrace is how long an orphaned operation, whose claim no longer needs the volume,
-// continues even if its node is gone. The node may register again, and some network storage has a
-// topology that only looks local.
+// lostNodeGrace is how long an orphaned operation, whose claim no longer needs the volume, outlives its
+// node. The node may register again, and some network storage has a topology that only looks local.
 const lostNodeGrace = time.Hour
 
 // endOnLostNode returns the state machine's input that ends an orphaned operation whose storage was

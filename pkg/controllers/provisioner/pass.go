@@ -68,8 +68,7 @@ func (c *Controller) withPass(
 	return next
 }
 
-// lockName returns the name of the lock for the claim's volume. It depends only on the UID; see
-// Settings.LockNames.
+// lockName names the lock of the claim's volume. It depends only on the UID; see Settings.LockNames.
 func (c *Controller) lockName(uid types.UID) string {
 	name, err := c.settings.VolumeName(uid)
 	if err != nil {
@@ -88,7 +87,6 @@ func (c *Controller) newPass(uid types.UID) *pass {
 	return p
 }
 
-// readClaim refreshes the pass's view of the cached claim.
 func (c *Controller) readClaim(p *pass) {
 	// Ask this first. Otherwise the cache could catch up just after an outdated claim was read from it.
 	p.caughtUp = c.cache.CaughtUp(cluster.Claims)

@@ -30,9 +30,8 @@ var _ optional.CloneOperations = (*Controller)(nil)
 // on reading them, or ctx ends. The deleter calls it. It is safe for concurrent use.
 func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx) }
 
-// Clones returns the operations that clone the volume of the given claim, including those of
-// earlier processes. released is when that volume was released. The deleter calls it. It is safe
-// for concurrent use.
+// Clones tells the deleter which operations clone the volume of the given claim, including those of
+// earlier processes. released is when that volume was released. It is safe for concurrent use.
 func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clones []guard.Clone) {
 	// Read the recovered operations first. An unfinished one gets its state before it is dropped
 	// from Recovered, so this order doesn't miss it.
@@ -72,8 +71,7 @@ func (c *Controller) ForSource(key string) bool {
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
 
 // VolumeEnded is like OperationEnded, but considers only the claim's operation for the given volume
-// name. If the claim was bound to another PersistentVolume, its leftover operation therefore
-// doesn't delay the deletion of that one.
+// name. That operation must not delay the deletion of another PV that the claim was bound to.
 func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
 	return c.operations.VolumeEnded(claim, volumeName)
 }
@@ -160,9 +158,8 @@ func (c *Controller) needsVolume(claim *corev1.PersistentVolumeClaim) bool {
 	}).Need == provisioning.NewVolume
 }
 
-// Progress returns the claim with the UID if it still needs a volume or has an unfinished
-// operation, and otherwise nil. calling reports whether a CreateVolume call is running. It is safe
-// for concurrent use.
+// Progress returns the claim if it still needs a volume or has an unfinished operation, and otherwise
+// nil. calling reports whether a CreateVolume call is running. It is safe for concurrent use.
 func (c *Controller) Progress(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool) {
 	claim = c.informers.ClaimByUID(uid)
 	state := c.states.Get(uid)

@@ -55,8 +55,8 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	case !mayCall, !c.isStillWanted(before, p.cached, op.Plan.Class):
 		return provisioning.Withdrawn{}
 	case errors.Is(result.Err, cluster.ErrNotGranted), errors.Is(result.Err, apierr.ErrNoPodNamespace):
-		// Some drivers are shipped without this permission or namespace. The log says so once, so
-		// each claim doesn't need a Warning.
+		// Some drivers ship without this permission, and a hosted cluster may lack the pod's
+		// namespace. The log says so once, instead of a Warning on each claim.
 	case result.Err != nil:
 		c.events.Record(p.claim, provisioning.EventUnprotected(result.Err))
 	}

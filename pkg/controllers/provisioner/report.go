@@ -18,9 +18,8 @@ import (
 )
 
 // report tells the administrator to look in the storage system for a volume that an operation may
-// have left behind. It logs an error, updates the metrics and records an event on the claim. If the
-// claim is deleted, the event goes on the operation's Lease instead. Without a Lease, the sidecar's
-// pod gets a copy.
+// have left behind, with a logged error, metrics and an event on the claim. For a deleted claim,
+// the event goes on the operation's Lease instead or, if there is none, also on the sidecar's pod.
 func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
 	reported := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
 	r.Event.Message = withNode(r.Event.Message, c.node)
@@ -112,8 +111,7 @@ func withNode(report, node string) string {
 		node, report)
 }
 
-// nodeOf returns the node that has the volume of pv. It returns "" without --node-deployment, or if
-// the node is unknown.
+// nodeOf returns the node that has the volume of pv, or "" if unknown or without --node-deployment.
 func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 	if c.node == "" || c.instance.Owns(pv) {
 		return c.node

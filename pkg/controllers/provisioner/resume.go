@@ -16,8 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// readyTimeout limits how long the first claim waits for the operations of earlier processes to be
-// read from their Leases.
+// readyTimeout limits how long the first claim waits for the Leases of earlier processes to be read.
 const readyTimeout = 5 * time.Second
 
 // awaitRecovered waits for the recovered operations, which are the unfinished CreateVolume calls that

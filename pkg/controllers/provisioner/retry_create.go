@@ -48,7 +48,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Un
 	case in.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
 	case s.Calls.LastInvalid && c.sharing.HasEarlierName(s.Plan):
-		// The driver has rejected the request, so it may switch to the name that the current flags
+		// The driver has rejected the request, so the volume may get the name that the current flags
 		// produce. After any other answer the name must stay, or a volume with that name could leak.
 		recorded = withoutName(recorded)
 	default:
@@ -84,7 +84,7 @@ func (c *Controller) endOfOrphan(ctx context.Context, op provisioning.Operation)
 	return c.endOnLostNode(ctx, op)
 }
 
-// replan reads which request the claim of an open operation would send now.
+// replan plans the request of an open operation again, from the current claim and class.
 func (c *Controller) replan(
 	ctx context.Context, recorded *provisioning.Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) provisioning.Observed {
@@ -95,8 +95,7 @@ func (c *Controller) replan(
 	return in
 }
 
-// withoutName returns a copy of the plan without a volume name, so that provisioning.Replan chooses
-// one.
+// withoutName returns a copy of the plan without a volume name, which provisioning.Replan then chooses.
 func withoutName(plan *provisioning.Plan) *provisioning.Plan {
 	unnamed := *plan
 	unnamed.Request = provisioning.RequestWith(plan.Request, plan.Request.GetAccessibilityRequirements(), nil)
@@ -143,8 +142,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
 }
 
-// mustEnd returns the input that ends an operation which this process must not continue, or nil if
-// it may continue.
+// mustEnd returns the input that ends an operation if this process must not continue it, or else nil.
 func (c *Controller) mustEnd(ctx context.Context, p *pass) provisioning.Input {
 	plan := p.operation().Plan
 	logger := volumeLogger(ctx, plan.VolumeName(), p.handle)

@@ -63,10 +63,9 @@ func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 	return c.step(ctx, p, in)
 }
 
-// correctedClass handles a rejected PersistentVolume whose StorageClass has changed, which may be
-// the fix. It returns the input that makes the state machine send a new CreateVolume request, or
-// else nil. The PersistentVolume isn't retried in the meantime, so this requires that the new
-// request can be built.
+// correctedClass handles a rejected PersistentVolume whose StorageClass has changed, which may be the
+// fix. It returns the input that makes the state machine send a new CreateVolume request, or else
+// nil. The PersistentVolume isn't retried meanwhile, so it must be possible to build that request.
 func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
 	class := c.reader.ServedClass(s.Plan.Class.Name)
 	if !s.Plan.ClassChanged(class) {
@@ -117,8 +116,7 @@ func (c *Controller) saveFailed(
 	return result
 }
 
-// classifySaveError returns the state machine's input for a PersistentVolume whose creation has
-// failed with err.
+// classifySaveError returns the state machine's input after creating the PV has failed with err.
 func (c *Controller) classifySaveError(
 	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing, err error,
 ) provisioning.Input {
@@ -163,8 +161,7 @@ func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Uns
 // unsavedFlowOf is like flowOf, but for the queue of unsaved PersistentVolumes.
 func (c *Controller) unsavedFlowOf(uid types.UID) loop.Flow {
 	if c.saveOrder.isAhead(uid) {
-		// In a class of its own, the claim doesn't wait for the turns of other namespaces.
-		return loop.Flow{Class: string(uid)}
+		return loop.Flow{Class: string(uid)} // In a class of its own, the claim waits for no other namespace.
 	}
 	return c.flowOf(uid)
 }

@@ -9,8 +9,7 @@ import (
 )
 
 // step feeds the input to the provisioning state machine and executes the resulting actions. Their
-// result is the next input, until there is none. The return value tells the workqueue whether and
-// when to retry the claim.
+// result is the next input, until there is none. It returns whether and when to retry the claim.
 //
 // doc.go traces a failure. An ordinary claim makes five transitions, the first four in a single call:
 //

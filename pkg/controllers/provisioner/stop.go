@@ -12,32 +12,30 @@ import (
 )
 
 // unfinished returns a function that lists the shutdown tasks, and that loop.Finish calls
-// repeatedly. There is one task for each CreateVolume operation that should finish before the
-// process exits (see mustFinish). The next process resumes the others from their Leases.
-//
-// A task does nothing while a worker holds the lock of its volume.
+// repeatedly. There is one task for each CreateVolume operation that mustFinish selects. The next
+// process resumes the others if they are recorded in a Lease. A task does nothing while a worker
+// holds its volume's lock.
 func (c *Controller) unfinished(work context.Context) func() []loop.Task {
-	leftToNextProcess := map[types.UID]bool{}
+	hadLastTask := map[types.UID]bool{}
 	return func() (tasks []loop.Task) {
 		for _, uid := range c.states.Where(c.mustFinish) {
 			state := c.states.Get(uid)
 			_, unsaved := state.(provisioning.Unsaved)
-			if _, hadCall := c.calledAtStop.Load(uid); leftToNextProcess[uid] || hadCall && !unsaved {
+			if _, hadCall := c.calledAtStop.Load(uid); hadLastTask[uid] || hadCall && !unsaved {
 				continue
 			}
 
 			op, _ := provisioning.OperationOf(state)
 			// A recorded operation gets only one task, because the next process can retry it.
-			leftToNextProcess[uid] = op.Recorded
+			hadLastTask[uid] = op.Recorded
 			tasks = append(tasks, loop.Task{Key: string(uid), Do: func() { c.finish(work, uid) }})
 		}
 		return tasks
 	}
 }
 
-// mustFinish reports whether the operation should finish before the process exits. That is the case
-// if only its PersistentVolume remains to be saved, or if it isn't recorded in a Lease and another
-// call may return its volume.
+// mustFinish reports whether the operation should finish before the process exits: either only its
+// PersistentVolume remains to be saved, or it isn't recorded and another call may return its volume.
 func (c *Controller) mustFinish(state provisioning.State) bool {
 	if _, unsaved := state.(provisioning.Unsaved); unsaved {
 		return true

@@ -78,8 +78,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// onPVAdded ends the CreateVolume operations for the volume, whose PersistentVolume another process
-// may have saved.
+// onPVAdded ends the CreateVolume operations for pv, which another process may have saved.
 func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	if pv.Spec.ClaimRef == nil {
@@ -96,8 +95,7 @@ func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	}
 }
 
-// onPVDeleted queues the claim that pv refers to if it wasn't bound yet, because that claim may get
-// no other event.
+// onPVDeleted queues the claim of pv if it wasn't bound yet, because it may get no other event.
 func (c *Controller) onPVDeleted(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	c.sharing.OnPVRemoved(pv)

@@ -64,8 +64,7 @@ type Observer interface {
 	// VolumeCreated and VolumeDeleted get the node affinity of the PersistentVolume, which may be nil.
 	VolumeCreated(class string, affinity *corev1.VolumeNodeAffinity)
 	VolumeDeleted(class string, affinity *corev1.VolumeNodeAffinity)
-	// CreateFailed is called for a failed CreateVolume call, and for a claim that needs a change or
-	// another node.
+	// CreateFailed is called for a failed CreateVolume, and if a claim needs a change or another node.
 	CreateFailed(class string)
 }
 

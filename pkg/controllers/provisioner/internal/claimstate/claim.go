@@ -18,8 +18,7 @@ func NameOf(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
 	return types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 }
 
-// RequestedVolume returns the volume that the plan's CreateVolume request asks for. It has no
-// handle yet.
+// RequestedVolume returns the volume, still without a handle, that the plan asks the driver for.
 func RequestedVolume(plan *provisioning.Plan) provisioning.Volume {
 	return provisioning.Volume{
 		Name:      plan.VolumeName(),

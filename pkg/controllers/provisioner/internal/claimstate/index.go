@@ -17,7 +17,6 @@ func (x index[K]) add(key K, claim types.UID) {
 	x[key].Insert(claim)
 }
 
-// remove deletes the claim from the key's set, and the key itself once its set is empty.
 func (x index[K]) remove(key K, claim types.UID) {
 	if delete(x[key], claim); len(x[key]) == 0 {
 		delete(x, key)

@@ -10,9 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file has the part of Table that limits the number of orphaned operations. An operation is
-// orphaned if its CreateVolume call is still being repeated although its claim is deleted or bound
-// to another volume.
+// This file has the part of Table that limits the number of orphaned operations. These are the
+// unfinished CreateVolume operations whose claim is deleted or bound to another volume.
 
 const (
 	// ManyOrphans is the number of orphaned operations beyond which the oldest ends after orphanGrace.

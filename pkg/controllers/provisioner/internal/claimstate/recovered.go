@@ -35,8 +35,7 @@ func (r *Recovered) Get(claim types.UID) (operations.Operation, bool) {
 	return op, ok
 }
 
-// FromSource reports whether any operation creates a volume from the data source with the given
-// source.Key.
+// FromSource reports whether an operation creates a volume from the data source with that source.Key.
 func (r *Recovered) FromSource(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

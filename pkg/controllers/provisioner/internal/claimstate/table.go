@@ -71,8 +71,7 @@ func (t *Table) Put(claim types.UID, state provisioning.State) {
 	}
 }
 
-// outstandingFrom returns the source.Key of the claim's data source if its volume is outstanding,
-// and otherwise "".
+// outstandingFrom returns the source.Key of the claim if its volume is outstanding, and otherwise "".
 func outstandingFrom(state provisioning.State) string {
 	if !provisioning.Outstanding(state) {
 		return ""
@@ -87,8 +86,7 @@ func (t *Table) HasSource(key string) bool {
 	return len(t.bySource[key]) > 0
 }
 
-// PlansFrom returns the plans of the outstanding volumes from the data source with the given
-// source.Key.
+// PlansFrom returns the plans of the outstanding volumes from the data source with that source.Key.
 func (t *Table) PlansFrom(key string) (plans []*provisioning.Plan) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -27,9 +27,8 @@ type Volume struct {
 	// Removed has the handles of the PersistentVolumes that have vanished during the running
 	// CreateVolume call; see NoteRemoved.
 	Removed []string
-	// rejected is an earlier volume of the claim whose PersistentVolume was rejected before a new
-	// request was sent, or nil. The operation may return to that volume, so its data must not be
-	// deleted.
+	// rejected is the claim's earlier volume if its PersistentVolume was rejected and the operation
+	// was reopened. The operation may return to that volume, so its data must not be deleted.
 	rejected *Volume
 }
 
@@ -124,7 +123,7 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 	now := Volume{UID: claim, State: state}
 	switch state := state.(type) {
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
-		return // The claim has no volume in these states.
+		return // These states have no volume to track.
 	case provisioning.Saved:
 		now.Volume = before.Volume
 		now.Rank = before.Rank
@@ -192,9 +191,8 @@ func (t *Table) VolumeOf(claim types.UID) Volume {
 	return t.volumes.byUID[claim]
 }
 
-// SavedFor returns the names of the PersistentVolumes that were just saved for claims with the
-// given name. It includes those that still count as unsaved, because the API server's response may
-// be on its way, or lost.
+// SavedFor returns the names of the PersistentVolumes that were just saved for claims of that name.
+// It includes the unsaved ones, because the API server's response may be on its way, or lost.
 func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -204,9 +202,8 @@ func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	return names
 }
 
-// SetHolder notes that the claim can't have the volume that the driver has returned. pvName is the
-// PersistentVolume that has the volume, or "" if none is known. The note is kept while the claim is
-// Blocked.
+// SetHolder notes that the claim can't have the volume that the driver has returned. pvName is its
+// holder, or "" if none is known. The note is kept while the claim is Blocked.
 func (t *Table) SetHolder(claim types.UID, pvName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -248,8 +245,7 @@ func (t *Table) NoteRemoved(pvName, handle string) (waiting []types.UID) {
 		volumes.byUID[claim] = v
 	}
 
-	// Drop the saved volume, which would otherwise seem to wait for the cache to get its
-	// PersistentVolume.
+	// A saved volume would otherwise seem to wait for the cache to get its PersistentVolume.
 	for claim := range volumes.savedByName[pvName] {
 		volumes.remove(claim)
 	}

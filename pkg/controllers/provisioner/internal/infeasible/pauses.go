@@ -19,9 +19,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Pauses decides when to retry a claim whose CreateVolume request can't succeed without a change,
-// for example after InvalidArgument. Such a claim is paused, in the state Blocked. It is safe for
-// concurrent use.
+// Pauses decides when to retry a paused claim, whose CreateVolume request can't succeed without a
+// change, for example after InvalidArgument. It is safe for concurrent use.
 type Pauses struct {
 	reader   *lookup.Reader
 	states   *claimstate.Table
@@ -41,9 +40,8 @@ func New(parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.
 	}
 }
 
-// metadataPause is the shortest pause if only a claim's labels or third-party annotations change.
-// Some drivers read them, so a change may be the fix. But a controller may also update them several
-// times a second.
+// metadataPause is the shortest pause if only labels or third-party annotations change. Some drivers
+// read them, so a change may be the fix. But a controller may also update them several times a second.
 const metadataPause = 10 * time.Second
 
 // StillBlocked reports whether the claim must keep waiting, because its pause isn't over and
@@ -83,7 +81,7 @@ func (p *Pauses) StillBlocked(
 		return left > 0, loop.RequeueAfter(left)
 	}
 
-	// Retry exactly when the pause ends. The backoff alone could end just before that, and the
+	// Queue the claim for the end of the pause. The backoff alone could end just before that, and the
 	// claim would then wait for another full backoff. That extra wait is welcome only if the claim
 	// was denied the volume that the driver returned, because each call reports that volume again.
 	if !p.states.IsWithheld(claim.UID) {
@@ -96,9 +94,8 @@ func (p *Pauses) StillBlocked(
 const deletionRetries = 3
 
 // endOfPause returns when the claim is retried if nothing changes. That is later than usual if the
-// driver has returned a volume that is about to be deleted. A deletion that takes longer than its
-// timeout succeeds only if a retry finds the volume gone, and a call for this claim would recreate
-// the volume.
+// driver has returned a volume that is about to be deleted. A deletion that outlasts its timeout
+// succeeds only if a retry finds the volume gone, and a call for this claim would recreate it.
 func (p *Pauses) endOfPause(s provisioning.Blocked, claim types.UID) time.Time {
 	holder := p.reader.Cache.PV(p.states.HolderFor(claim))
 	if holder == nil || !volume.ShouldDelete(holder) {

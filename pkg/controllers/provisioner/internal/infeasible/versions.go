@@ -41,9 +41,8 @@ func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.B
 	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
 }
 
-// versions lets paused claims share their reads of an object's resource version. Hundreds of claims
-// with one Secret would otherwise use up the rate limit that healthy claims need. It is safe for
-// concurrent use.
+// versions lets paused claims share their reads of an object. Hundreds of claims with one Secret
+// would otherwise use up the rate limit that healthy claims need. It is safe for concurrent use.
 type versions struct {
 	reading singleflight.Group
 	// recent holds the last versionRead for each object's key.

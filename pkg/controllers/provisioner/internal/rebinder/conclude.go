@@ -23,8 +23,7 @@ import (
 )
 
 // This file tells a recreated claim, with events, what has become of the volumes of earlier claims
-// with its name. That has to wait until the claim is Bound, because until then Kubernetes may
-// choose another volume for it.
+// with its name. It waits until the claim is Bound, since Kubernetes may still choose another volume.
 
 // Conclude finishes the rebinding of a claim that has just become Bound, and then forgets the
 // claim. It does nothing unless onBound has queued the claim.
@@ -74,15 +73,13 @@ func (r *Rebinder) concludeBound(ctx context.Context, watched watchedClaim, boun
 	return nil
 }
 
-// olderVolume returns the named PersistentVolume from the cache if it existed before the claim, and
-// otherwise nil.
+// olderVolume returns the named PersistentVolume from the cache if it predates the claim, or else nil.
 func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string) *corev1.PersistentVolume {
 	pv := r.reader.Cache.PV(name)
 	if pv == nil || claim.CreationTimestamp.Before(&pv.CreationTimestamp) {
 		return nil
 	}
-	// Timestamps have whole seconds, so only the name shows that a volume from the same second was
-	// created for this claim.
+	// Timestamps have whole seconds, so only the name shows that a volume from the same second is new.
 	if own, _ := r.reader.Settings.ClaimVolumeName(claim); name == own || volume.NamedAfter(name, claim.UID) {
 		return nil
 	}
@@ -94,7 +91,7 @@ func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string)
 func (r *Rebinder) tellOfKept(facts rebind.Facts, boundTo string) {
 	now := time.Now()
 	kept := rebind.Kept(facts, boundTo, now.Add(-serverclock.Of(r.reader.Client).Skew(now)))
-	// In node deployment, the node of the volume records the event.
+	// If the sidecar runs on every node (node deployment), the node of the volume records the event.
 	if len(kept) > 0 && !r.reader.OnOtherNode(kept[0].PV) {
 		r.warnOnce(facts.Claim, kept[0].PV, eventKept(kept, undo.Caution(kept[0].PV, r.reader.Unreachable)))
 	}
@@ -131,16 +128,16 @@ func (r *Rebinder) warnOfMissed(
 	return nil
 }
 
-// dropSelectedNode removes the selected-node annotation from a claim that got an older volume,
-// because TopoLVM deletes a claim together with its selected node. It doesn't check whether that
-// node can reach the volume, since the node's labels may be unknown here. With --node-deployment,
-// only the volume's own node gets here, and an annotation that names this node stays.
+// dropSelectedNode removes the node that was selected for a new volume from a claim that got an
+// older one, because TopoLVM deletes a claim together with its selected node. It doesn't check
+// whether that node can reach the volume, since the node's labels may be unknown here. In node
+// deployment, only the volume's own node gets here, and an annotation that names it stays.
 func (r *Rebinder) dropSelectedNode(ctx context.Context, before *corev1.PersistentVolumeClaim) error {
 	namesOtherNode := func(claim *corev1.PersistentVolumeClaim) bool {
 		selected := claim.Annotations[wellknown.AnnSelectedNode]
 		return selected != "" && selected != r.reader.Node
 	}
-	// Nobody selects a node for a claim that already names its volume, so no request is needed.
+	// Nobody selects a node once a claim names its volume, so such a claim needn't be read again.
 	if before.Spec.VolumeName != "" && !namesOtherNode(before) {
 		return nil
 	}

@@ -14,14 +14,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// uncachedFor is the minimum time for which the name of a deleted claim's PersistentVolume is
-// remembered, in case the cache lags.
+// uncachedFor is the minimum time for which a deleted claim's PV is remembered, in case the cache lags.
 const uncachedFor = 15 * time.Minute
 
 // memory holds what the Rebinder remembers about claims that may get the volume of an earlier claim
 // with their name. The zero value is empty. It is safe for concurrent use.
 type memory struct {
-	// listening registers the event handler for waiting claims.
+	// listening makes OnClass register the handler for waiting claims only once.
 	listening sync.Once
 	// inUse is set once any StorageClass has enabled rebinding.
 	inUse atomic.Bool
@@ -139,7 +138,7 @@ func (m *memory) firstTime(claim types.UID, key string) bool {
 	return isNew
 }
 
-// setUncached remembers the PersistentVolume of a deleted claim, and prunes expired entries.
+// setUncached remembers the PersistentVolume of a deleted claim.
 func (m *memory) setUncached(deleted *corev1.PersistentVolumeClaim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -160,8 +159,7 @@ func (m *memory) setUncached(deleted *corev1.PersistentVolumeClaim) {
 	}
 }
 
-// forgetReleased drops the entry that setUncached made for pv once the cache shows pv as Released.
-// pv may be nil.
+// forgetReleased drops the uncached entry of pv, which may be nil, once the cache shows it as Released.
 func (m *memory) forgetReleased(pv *corev1.PersistentVolume) {
 	if pv == nil || pv.Status.Phase != corev1.VolumeReleased || pv.Spec.ClaimRef == nil {
 		return
@@ -174,8 +172,7 @@ func (m *memory) forgetReleased(pv *corev1.PersistentVolume) {
 	}
 }
 
-// uncachedOf returns the name of the PersistentVolume that setUncached last stored for a claim with
-// this name, or "" if there is none.
+// uncachedOf returns the name of the PV that setUncached last stored for a claim of that name, or "".
 func (m *memory) uncachedOf(claim types.NamespacedName) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

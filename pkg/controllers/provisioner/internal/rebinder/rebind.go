@@ -33,14 +33,12 @@ const (
 	// volumeNodePriority is how long other nodes leave a claim to the node of its earlier volume,
 	// if the sidecar runs on every node (node deployment).
 	volumeNodePriority = 10 * time.Second
-	// quietRebindWait is how long a claim waits for the binder before it gets an event. Short waits
-	// are normal.
+	// quietRebindWait is how long a wait for the binder is normal, and so gets no event.
 	quietRebindWait = 5 * time.Second
 )
 
 // SyncUnassigned processes a claim that names no provisioner yet, because it waits for a node. Its
-// earlier volume is offered right away, because that volume may take up all the capacity that the
-// scheduler is looking for.
+// earlier volume is offered right away, since it may take up all the capacity that the scheduler seeks.
 func (r *Rebinder) SyncUnassigned(ctx context.Context, uid types.UID) loop.Result {
 	claim := r.cachedClaim(r.memory.get(uid).name, uid)
 	if claim == nil {
@@ -113,7 +111,7 @@ func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loo
 	case rebind.AwaitUser:
 		return r.rebindFailed(ctx, claim, decision.Cause), false
 	case rebind.Provision:
-		// The claim gets a new volume, which the code below prepares.
+		// The code below prepares for a new volume.
 	}
 
 	if err := r.passOver(ctx, claim, decision.PassedOver); err != nil {
@@ -182,8 +180,7 @@ func (r *Rebinder) UncachedNamesakes(claim *corev1.PersistentVolumeClaim) (names
 	return append(names, r.states.SavedFor(claimstate.NameOf(claim))...)
 }
 
-// bindEarlier reserves pv for the claim, unless pv has changed since it was read. The binder does
-// the rest.
+// bindEarlier reserves pv for the claim, unless pv has changed since it was read.
 func (r *Rebinder) bindEarlier(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume,
 ) loop.Result {
@@ -241,9 +238,8 @@ func (r *Rebinder) rebindFailed(ctx context.Context, claim *corev1.PersistentVol
 	return loop.Requeue()
 }
 
-// passOver prepares for a claim to get a new volume although it has earlier ones. If the claim has
-// opted out of rebinding, the opt-out is copied to those volumes. It warns of volumes that the user
-// may have expected to get.
+// passOver prepares for a claim to get a new volume although it has earlier ones. It copies the
+// claim's opt-out, if any, to those volumes, and warns of the ones that the user may have expected.
 func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeClaim, volumes []rebind.PassedOver) error {
 	for _, v := range volumes {
 		if v.Reason != rebind.ClaimOptsOut {
@@ -270,8 +266,7 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 	return nil
 }
 
-// warnOnce records the event unless the claim has already had one about pv. It reports whether it
-// has recorded the event.
+// warnOnce records the event unless the claim has had one about pv, and reports whether it did so.
 func (r *Rebinder) warnOnce(
 	claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event,
 ) bool {

@@ -70,8 +70,7 @@ func NewResultCounter() *prometheus.CounterVec {
 		Name:      "persistentvolumeclaim_rebind_total",
 		Help:      "PVCs that found a volume of an earlier PVC of their name, by whether they got it or it was passed over.",
 	}, []string{"result"})
-	// Export both series with the value 0.
-	rebinds.WithLabelValues(resultRebound)
+	rebinds.WithLabelValues(resultRebound) // This exports the series with the value 0.
 	rebinds.WithLabelValues(resultPassedOver)
 	return rebinds
 }

@@ -29,7 +29,7 @@ type WaitingClaims interface {
 var _ WaitingClaims = (*cluster.Informers)(nil)
 
 // OnClass queues the pending claims of a class that rebinds, or did so before the change. The
-// handler for waiting claims also sees the claims of other drivers, so it is registered only once a
+// handler for waiting claims also sees the claims of other drivers, so it isn't registered until a
 // class rebinds or has a delete delay.
 func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass) {
 	keepsVolumes := rebind.KeepsVolumes(r.reader.Settings, old) || rebind.KeepsVolumes(r.reader.Settings, now)
@@ -116,8 +116,7 @@ func (r *Rebinder) classRebinds(name string) bool {
 	return rebind.Applies(r.reader.Settings, r.reader.Cache.Class(name))
 }
 
-// cachedClaim returns the cached claim with this name and UID, whichever provisioner it names, or
-// nil if there is none.
+// cachedClaim returns the cached claim with this name and UID, whichever provisioner it names, or nil.
 func (r *Rebinder) cachedClaim(name types.NamespacedName, uid types.UID) *corev1.PersistentVolumeClaim {
 	if claim := r.reader.Cache.Claim(name.Namespace, name.Name); claim != nil && claim.UID == uid {
 		return claim
@@ -132,9 +131,8 @@ func (r *Rebinder) Forget(uid types.UID) {
 	}
 }
 
-// OnClaimDeleted remembers the PersistentVolume of a deleted claim if the cache doesn't show their
-// binding. It may just have been saved or bound, and the next claim of that name would otherwise
-// get an empty volume.
+// OnClaimDeleted remembers the PV of a deleted claim if the cache doesn't show their binding. It may
+// just have been saved or bound, and the next claim of that name would otherwise get an empty volume.
 func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	if deleted.Spec.VolumeName == "" {
 		return
@@ -142,8 +140,7 @@ func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	pv := r.reader.Cache.PV(deleted.Spec.VolumeName)
 	showsBinding := pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == deleted.UID
 
-	// Don't check whether the claim's own class rebinds, because a chart may have removed the class
-	// together with the claim.
+	// The claim's own class isn't checked, because a chart may have removed it along with the claim.
 	mayBeMissed := r.memory.inUse.Load() && !showsBinding
 	if r.reader.Node != "" {
 		// With --node-deployment, the cache drops the Bound PVs of other nodes, and doesn't list them

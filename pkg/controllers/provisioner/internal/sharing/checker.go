@@ -12,10 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Checker determines whether the volume of a claim may have somebody else's data, which can happen
-// if a driver returns the same handle or directory for several requests. It compares the volume
-// with existing PersistentVolumes, and with volumes that are being created or deleted. It is safe
-// for concurrent use.
+// Checker determines whether the volume of a claim may have somebody else's data, because the driver
+// returns the same handle or directory for several requests. It compares the volume with existing
+// PersistentVolumes, and with volumes that are being created or deleted. It is safe for concurrent use.
 type Checker struct {
 	reader    *lookup.Reader
 	events    *events.Recorder

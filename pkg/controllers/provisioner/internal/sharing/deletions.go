@@ -119,9 +119,8 @@ func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume)
 	}), err
 }
 
-// mayBeReused reports whether anything suggests that another PersistentVolume has the data of v.
-// After a change of leader, finding that one can require listing all PersistentVolumes, which an
-// ordinary claim must not wait for.
+// mayBeReused reports whether anything suggests that another PV has the data of v. In a new leader,
+// finding that one can require listing all PVs, which an ordinary claim must not wait for.
 func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bool {
 	if v.Directory.Known || v.Handle == "" {
 		return v.Directory.Known

@@ -23,8 +23,7 @@ func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisionin
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
-// isUpcoming reports whether the driver may be working on the volume, or its PersistentVolume is
-// being saved.
+// isUpcoming reports whether the driver may be working on the volume, or its PV is being saved.
 func (c *Checker) isUpcoming(other claimstate.Volume) bool {
 	// A claim that is itself waiting for a deletion must not block that deletion, not even while it
 	// checks whether its wait is over.
@@ -62,8 +61,7 @@ func (c *Checker) volumesSharing(
 func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
 	v := claimstate.RequestedVolume(plan)
 	v.Handle = handle
-	// The PersistentVolume that was built from the driver's response says more about the directory
-	// than the request does.
+	// The PV that was built from the driver's response says more about the directory than the request.
 	if unsaved, ok := c.states.Get(plan.Claim.UID).(provisioning.Unsaved); ok {
 		v.Directory = directory.OfPV(unsaved.PV)
 	}
@@ -89,11 +87,9 @@ func (c *Checker) CheckUnused(ctx context.Context, doomed provisioning.Volume, c
 	return c.reader.CheckVolumeUnused(ctx, doomed)
 }
 
-// dataHolder is a PersistentVolume that may have the data of a volume. The zero value means that
-// there is none.
+// dataHolder is a PersistentVolume that may have the data of a volume. It is zero if there is none.
 type dataHolder struct {
-	pvName string
-	// certain is false if it is doubtful whether the PersistentVolume holds that data.
+	pvName  string
 	certain bool
 }
 
@@ -147,8 +143,7 @@ func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle 
 	return "", nil
 }
 
-// wasRemovedDuringCall reports whether a PersistentVolume with the handle has vanished since the
-// CreateVolume call began.
+// wasRemovedDuringCall reports whether a PV with the handle has vanished since CreateVolume began.
 func (c *Checker) wasRemovedDuringCall(plan *provisioning.Plan, handle string) bool {
 	return slices.Contains(c.states.VolumeOf(plan.Claim.UID).Removed, handle)
 }

@@ -33,8 +33,7 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) pro
 	}
 }
 
-// LeaveTo ends an operation whose claim doesn't need the volume, and leaves the data to the named
-// PersistentVolume.
+// LeaveTo ends an operation whose claim doesn't need the volume, and leaves the data to the named PV.
 func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 	if !c.isSpent(pvName) {
 		return provisioning.VolumeInUse{Err: provisioning.InUseBy(pvName, handle)}
@@ -103,8 +102,7 @@ func (c *Checker) KeepUnusable(
 			report = c.reportKept(leftover)
 		}
 	case guard.KeepImported, guard.Erase:
-		// The state machine reports an imported volume itself, and callers don't pass a volume to
-		// erase.
+		// Any report on an imported volume is left to the state machine. No caller passes Erase.
 	}
 
 	if standing == provisioning.Orphaned { // A deleted claim is not retried, so it doesn't have to pause.

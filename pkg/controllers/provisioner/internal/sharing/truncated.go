@@ -16,15 +16,13 @@ import (
 const cutNameAdvice = "driver probably keeps only the first characters of the name %q: " +
 	"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps"
 
-// HasEarlierName reports whether the plan's volume name differs from the one that the current flags
-// would produce.
+// HasEarlierName reports whether the current flags would give the volume another name than the plan's.
 func (c *Checker) HasEarlierName(plan *provisioning.Plan) bool {
 	name, err := c.reader.Settings.ClaimVolumeName(plan.Claim)
 	return err == nil && name != plan.VolumeName()
 }
 
-// nameMayCollide reports whether the volume's name may come from a template, either the current one
-// or that of an earlier process.
+// nameMayCollide reports whether the volume's name may come from the current or an earlier template.
 func (c *Checker) nameMayCollide(plan *provisioning.Plan) bool {
 	return c.reader.Settings.VolumeNameTemplate.Text != "" || c.HasEarlierName(plan)
 }
@@ -51,8 +49,7 @@ func (c *Checker) WithholdIfTaken(
 	return c.withholdTruncated(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), standing)
 }
 
-// NameMayBeTruncated reports whether the driver may have returned a volume that it created for
-// another claim.
+// NameMayBeTruncated reports whether the driver may have returned the volume of another claim.
 func (c *Checker) NameMayBeTruncated(plan *provisioning.Plan, handle string) bool {
 	return c.nameMayCollide(plan) && !strings.Contains(handle, string(plan.Claim.UID))
 }

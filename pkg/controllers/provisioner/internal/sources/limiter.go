@@ -19,14 +19,13 @@ import (
 // Limiter limits the concurrent CreateVolume calls that clone one claim or restore one snapshot
 // (--max-creates-per-source). It is safe for concurrent use.
 type Limiter struct {
-	// seating does the bookkeeping. It is nil if there is no limit.
+	// seating is nil if there is no limit.
 	seating  *seating
 	claims   *loop.Loop[types.UID]
 	retryMax time.Duration
 }
 
-// NewLimiter returns a Limiter that adds a claim to the given workqueue when it is its turn. A
-// limit of 0 means no limit.
+// NewLimiter returns a Limiter that adds claims to the workqueue in turn. A limit of 0 means no limit.
 func NewLimiter(parts *shared.Parts, limit int, claims *loop.Loop[types.UID]) (*Limiter, error) {
 	l := &Limiter{seating: newSeating(limit, claims.Add), claims: claims, retryMax: parts.RetryMax}
 	if l.seating == nil || parts.Registerer == nil {
@@ -53,14 +52,13 @@ func (l *Limiter) Acquire(ctx context.Context, claim *corev1.PersistentVolumeCla
 
 // Release undoes Acquire. A claim that waits for its turn loses its place.
 func (l *Limiter) Release(claim types.UID, op provisioning.Operation) {
-	// If the driver has answered that it is still working on the volume, the operation is busy, and
-	// keeps counting against the limit. That lasts at most RetryMax, so that a driver which never
-	// finishes doesn't block other claims.
+	// After a temporary error such as a timeout, the driver may still be working on the volume, so
+	// the operation keeps counting against the limit. That lasts at most RetryMax, so that a driver
+	// which never finishes doesn't block other claims.
 	busyFor := time.Until(op.BusySince.Add(l.retryMax))
 	l.seating.release(claim, busyFor > 0)
 	if busyFor > 0 && l.seating != nil && op.Plan.Source.Kind != source.None {
-		// Process the claim again when it stops counting, because its backoff may be longer.
-		l.claims.AddAfter(claim, busyFor)
+		l.claims.AddAfter(claim, busyFor) // The claim's backoff may be longer than that.
 	}
 }
 

@@ -29,9 +29,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// recheckProtected is the delay after which a snapshot that got the finalizer is checked for claims
-// that still need it. The claim may have been deleted before the finalizer was added, and then no
-// event follows.
+// recheckProtected is the delay before a snapshot that got the finalizer is checked for claims that
+// need it. The claim may have been deleted before the finalizer was added, and then no event follows.
 const recheckProtected = 5 * time.Second
 
 // Protector adds a finalizer to the PVC or VolumeSnapshot that a new volume is copied from, and removes
@@ -55,9 +54,8 @@ type Protector struct {
 	claimByUID func(uid types.UID) *corev1.PersistentVolumeClaim
 
 	mu sync.Mutex
-	// due has the snapshots that lose their finalizer as soon as no claim holds them. The value is
-	// the snapshot's UID from a plan. It is empty if the snapshot hasn't been read yet, and may
-	// therefore belong to another driver.
+	// due has the snapshots that lose their finalizer as soon as no claim holds them. The value is the
+	// snapshot's UID from a plan, or "" for an unread snapshot, which may belong to another driver.
 	due map[types.NamespacedName]types.UID
 }
 
@@ -253,8 +251,8 @@ func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Re
 	return loop.Done()
 }
 
-// releaseSnapshot removes the finalizer, or returns what holds the snapshot. It sends no request
-// while a claim holds it.
+// releaseSnapshot removes the finalizer, or returns what holds the snapshot. If the cache shows a
+// claim that holds it, no request is sent.
 func (s *Protector) releaseSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID,
 ) (protection.Hold, error) {

@@ -40,7 +40,7 @@ type keyState struct {
 	// seats has the claims with a seat. The value is true if the call is running, and false if the
 	// seat is only reserved.
 	seats map[types.UID]bool
-	// busy has the claims whose volume the driver is working on between two calls.
+	// busy has the claims whose volume the driver may be working on between two calls.
 	busy map[types.UID]bool
 	// retries is the queue of the claims for which an earlier call may still be running.
 	retries []types.UID
@@ -56,8 +56,7 @@ func newSeating(limit int, wake func(types.UID)) *seating {
 	return &seating{limit: limit, wake: wake, keys: map[string]*keyState{}, keyOf: map[types.UID]string{}}
 }
 
-// markBusy adds the claim as busy, because the driver may still be working on a call of an earlier
-// process.
+// markBusy adds the claim as busy, because the driver may be continuing an earlier process's call.
 func (l *seating) markBusy(uid types.UID, key string) {
 	if l == nil || key == "" {
 		return
@@ -111,19 +110,18 @@ func (l *seating) tryAcquire(uid types.UID, key string, retry bool) bool {
 	return false
 }
 
-// release removes the claim from its seat or queue. If busy is true, the driver is still working on
-// the volume, and the claim counts as busy.
+// release removes the claim from its seat or queue. If busy is true, the claim then counts as busy.
 func (l *seating) release(uid types.UID, busy bool) {
 	if l == nil {
 		return
 	}
-	for _, next := range l.releaseLocked(uid, busy) {
+	for _, next := range l.vacate(uid, busy) {
 		l.wake(next)
 	}
 }
 
-// releaseLocked is the part of release that takes mu. It returns the claims to wake.
-func (l *seating) releaseLocked(uid types.UID, busy bool) []types.UID {
+// vacate is the part of release that takes mu. It returns the claims to wake.
+func (l *seating) vacate(uid types.UID, busy bool) []types.UID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	key, known := l.keyOf[uid]
