@@ -12,12 +12,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// maxCurrentReads is the number of claims that Current reads at a time. If all workers of a new leader read at once, they
-// fill the queue of a slow API server. The first PersistentVolume then waits behind them, although it is what lets the
-// caches catch up and so ends these reads.
+// maxCurrentReads is how many claims Current reads from the API server at the same time. If all
+// workers of a new leader read at once, they would fill the queue of a slow API server. The
+// creation of the first PersistentVolume would then wait behind them, although that write is what
+// lets the informer caches catch up, and so ends these reads.
 const maxCurrentReads = 12
 
-// readLimit admits maxCurrentReads callers at a time, in the order of their arrival. The zero value is ready for use.
+// readLimit is a semaphore that admits maxCurrentReads callers at a time, in the order of their
+// arrival. The zero value is ready for use.
 type readLimit struct {
 	once    sync.Once
 	running chan struct{}
@@ -33,10 +35,15 @@ func (l *readLimit) acquire(ctx context.Context) (release func(), _ error) {
 	}
 }
 
-// Current returns the current versions of the claim and of the PersistentVolume with the name of its volume; nil if they do not exist. It reads
-// them from the API server unless the caches have caught up. claim is from the cache. In node deployment, claims of other nodes and those without
-// a selected node are returned from the cache, because such a claim is read again before the node becomes its owner.
-func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
+// Current takes a cached claim, and returns the current versions of that claim and of the
+// PersistentVolume that has the name of its volume. A result is nil if the object does not exist,
+// and both are nil if the claim is gone. Current reads from the API server until the caches have
+// caught up with the writes of the previous process.
+func (r *Reader) Current(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim,
+) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
+	// A sidecar that runs on each node uses its cache for a claim that selects another node, or no
+	// node. Such a claim is read again before this node becomes its owner.
 	if r.Node != "" && claim.Annotations[wellknown.AnnSelectedNode] != r.Node {
 		return claim, r.ExistingPV(claim), nil
 	}
@@ -44,12 +51,15 @@ func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClai
 		pv, err := r.currentPV(ctx, claim)
 		return claim, pv, err
 	}
+
 	release, err := r.currentReads.acquire(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("read PVC %s/%s: %w", claim.Namespace, claim.Name, err)
 	}
 	defer release()
-	// The name of the volume does not depend on the version of the claim, so both are read at the same time.
+
+	// The name of the volume does not depend on the version of the claim, so both objects are read
+	// concurrently.
 	var pv *corev1.PersistentVolume
 	var pvErr error
 	var reading sync.WaitGroup
@@ -61,20 +71,22 @@ func (r *Reader) Current(ctx context.Context, claim *corev1.PersistentVolumeClai
 	})
 	live, claimErr := r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
 	reading.Wait()
+
 	if claimErr != nil || live == nil {
 		return nil, nil, claimErr
 	}
 	return live, pv, pvErr
 }
 
-// currentPV returns the PersistentVolume of Current.
+// currentPV returns the PersistentVolume that has the name of the claim's volume, or nil. It reads
+// from the API server until the cache has caught up.
 func (r *Reader) currentPV(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
 	if r.Cache.CaughtUp(cluster.PVs) {
 		return r.ExistingPV(claim), nil
 	}
 	name, err := r.Settings.ClaimVolumeName(claim)
 	if err != nil {
-		return nil, nil //nolint:nilerr,nilnil // no PersistentVolume can have the name; MakePlan returns the error
+		return nil, nil //nolint:nilerr,nilnil // No PV can have an invalid name, and MakePlan reports the error.
 	}
 	pv, err := r.PV(ctx, name)
 	return r.orEarlier(pv, claim.UID), err

@@ -11,7 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// LivePVsByHandle is PVsByHandle with the objects of the API server.
+// LivePVsByHandle is like PVsByHandle, but reads from the API server.
 //
 // Deprecated: each call lists all PersistentVolumes. Use OtherPVs.
 func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.PersistentVolume, error) {
@@ -22,7 +22,7 @@ func (r *Reader) LivePVsByHandle(ctx context.Context, handle string) ([]*corev1.
 			return nil, fmt.Errorf("list PersistentVolumes with volume %q: %w", handle, err)
 		}
 		if handleOf(pv) == handle && !r.OnOtherNode(pv) {
-			same = append(same, pv.DeepCopy()) // so that the page can be freed
+			same = append(same, pv.DeepCopy()) // The copy lets the page of the list be freed.
 		}
 	}
 	return same, nil
@@ -35,7 +35,8 @@ func (r *Reader) CheckUnused(ctx context.Context, handle string) error {
 	return r.CheckVolumeUnused(ctx, provisioning.Volume{Handle: handle})
 }
 
-// CheckUnclaimed is Settings.CheckUnclaimed with the claim of the API server. pv must have a claimRef.
+// CheckUnclaimed reads the claim from the API server, and passes it to Settings.CheckUnclaimed. pv
+// must have a claimRef.
 //
 // Deprecated: use Claimant and Settings.CheckUnclaimed.
 func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume) error {
@@ -46,26 +47,27 @@ func (r *Reader) CheckUnclaimed(ctx context.Context, pv *corev1.PersistentVolume
 	return r.Settings.CheckUnclaimed(pv, claim)
 }
 
-// DeletionFacts returns the objects that the deletion of the volume depends on, from the caches. unsavedPV is the name of a PersistentVolume that
-// is being created for the volume; empty for none.
+// DeletionFacts returns the cached objects that the deletion of the volume depends on. unsavedPV is
+// the name of a PersistentVolume that is being created for the volume, or empty if there is none.
 //
-// Deprecated: with these facts, provisioning.PlanDeletion makes volumes of one known directory wait for each other. The
-// deleter uses RequestFacts, and judges the other volumes itself.
+// Deprecated: with these facts, provisioning.PlanDeletion makes volumes of one known directory wait
+// for each other. The deleter uses RequestFacts, and judges the other volumes itself.
 func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) provisioning.DeletionFacts {
-	f := r.RequestFacts(pv)
-	f.UnsavedPV = unsavedPV
-	f.Volume = r.VolumeOf(pv)
-	for _, other := range r.Sharing(f.Volume) {
-		if other.Handle == f.Volume.Handle && !other.Delayed {
-			f.SameHandle = append(f.SameHandle, other.PV)
+	facts := r.RequestFacts(pv)
+	facts.UnsavedPV = unsavedPV
+	facts.Volume = r.VolumeOf(pv)
+	for _, other := range r.Sharing(facts.Volume) {
+		if other.Handle == facts.Volume.Handle && !other.Delayed {
+			facts.SameHandle = append(facts.SameHandle, other.PV)
 		} else {
-			f.SamePlace = append(f.SamePlace, other)
+			facts.SamePlace = append(facts.SamePlace, other)
 		}
 	}
-	return f
+	return facts
 }
 
-// indexesOf returns the indexes of the cache. That of an embedding program may have been written without them.
+// indexesOf returns the indexes of the cache. A program that embeds the sidecar may supply a Cache
+// without them, in which case the result is a fallback.
 func indexesOf(cache Cache) deletionIndexes {
 	if indexes, ok := cache.(deletionIndexes); ok {
 		return indexes
@@ -73,7 +75,8 @@ func indexesOf(cache Cache) deletionIndexes {
 	return unindexed{cache}
 }
 
-// unindexed implements deletionIndexes as far as the cache can iterate over its PersistentVolumes.
+// unindexed implements deletionIndexes for a Cache without indexes. It scans all PersistentVolumes
+// if the cache is a pvFinder, and otherwise finds none. It doesn't find any claims.
 type unindexed struct{ cache Cache }
 
 type pvFinder interface {
@@ -90,7 +93,8 @@ func (u unindexed) PVsByPath(path string) []*corev1.PersistentVolume {
 	return finder.FindPVs(func(pv *corev1.PersistentVolume) bool { return directory.OfPV(pv).Path == path })
 }
 
-// ReleasedPVsByPath may return more, because its caller leaves out those that are not released.
+// ReleasedPVsByPath also returns PersistentVolumes that are not released. Its caller filters them
+// out.
 func (u unindexed) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
 	return u.PVsByPath(path)
 }

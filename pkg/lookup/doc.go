@@ -1,5 +1,9 @@
-// Package lookup reads the objects that decisions about claims and PersistentVolumes depend on. It uses the caches if they are sufficient, and
-// the API server otherwise. An error never means that an object does not exist.
+// Package lookup reads the objects that decisions about claims and PersistentVolumes depend on. It
+// uses the informer caches if they are sufficient, and the API server otherwise. An error never
+// means that an object does not exist.
+//
+// After a process starts or takes over as the leader, its caches may lack the last writes of the
+// previous process. A cache has "caught up" once it has those writes.
 //
 // reader.go declares the Reader, and reads a single claim or PersistentVolume (PV). The other files add
 // its methods by topic.
@@ -15,14 +19,15 @@
 //
 // # For deletion
 //
-//  1. sharing.go presents the caches to the deletion guards, and finds the PVs that may share a
-//     volume's data.
+//  1. sharing.go presents the caches to the guards, which decide whether a volume may be deleted,
+//     and finds the PVs that may share a volume's data.
 //  2. volumes.go reads a PV and its claim from the API server, and checks that the volume is detached.
 //
 // delay.go returns the delete delay of a PV.
 //
 // # Other files
 //
-//   - sharedlist.go lists, once for all callers, the objects that a cache may lack after a takeover.
+//   - sharedlist.go lists, once for all callers, the objects that a cache may lack until it has
+//     caught up.
 //   - deprecated.go keeps released names working.
 package lookup

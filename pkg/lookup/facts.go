@@ -15,22 +15,31 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Facts returns the objects that the plan for the claim depends on. Each object is read once.
-func (r *Reader) Facts(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement) provisioning.Facts {
-	f := r.cachedFacts(claim, class, where)
-	if f.TranslateErr != nil || f.SourceErr != nil {
-		return f
+// Facts gathers what provisioning.MakePlan needs to build the CreateVolume request for the claim,
+// such as its data source and topology. Each object is read once, and errors are returned in the
+// fields of the result.
+func (r *Reader) Facts(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
+) provisioning.Facts {
+	facts := r.cachedFacts(claim, class, where)
+	if facts.TranslateErr != nil || facts.SourceErr != nil {
+		return facts
 	}
-	r.readSource(ctx, &f)
-	if name := claim.Spec.VolumeAttributesClassName; f.VACEnabled && name != nil && *name != "" && f.Source.Kind != source.Populator {
-		f.VAC, f.VACErr = attributesclass.Get(ctx, r.Client, *name)
+
+	r.readSource(ctx, &facts)
+	if name := claim.Spec.VolumeAttributesClassName; facts.VACEnabled && name != nil && *name != "" &&
+		facts.Source.Kind != source.Populator {
+		facts.VAC, facts.VACErr = attributesclass.Get(ctx, r.Client, *name)
 	}
-	r.readTopology(ctx, &f, where)
-	_ = r.readReach(ctx, &f) // after an error the node counts as one that reaches the source
-	return f
+
+	r.readTopology(ctx, &facts, where)
+	// If this fails, the selected node is assumed to reach the data source.
+	_ = r.readReach(ctx, &facts)
+	return facts
 }
 
-// ServedClass returns the cached StorageClass with that name; nil if it does not exist or names another driver.
+// ServedClass returns the cached StorageClass with that name, or nil if it does not exist or names
+// another driver.
 func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
 	if class := r.Cache.Class(name); class != nil && r.Settings.Serves(class.Provisioner) {
 		return class
@@ -38,19 +47,24 @@ func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
 	return nil
 }
 
-// CapacityFacts returns the Facts that provisioning.CapacityRequest needs, with fewer requests.
-func (r *Reader) CapacityFacts(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement) provisioning.Facts {
-	f := r.cachedFacts(claim, class, where)
-	if r.Settings.GrowToSourceSize && f.SourceErr == nil {
-		r.readSource(ctx, &f)
+// CapacityFacts is like Facts, but gathers only what provisioning.CapacityRequest needs, and so
+// sends fewer requests.
+func (r *Reader) CapacityFacts(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
+) provisioning.Facts {
+	facts := r.cachedFacts(claim, class, where)
+	if r.Settings.GrowToSourceSize && facts.SourceErr == nil {
+		r.readSource(ctx, &facts)
 	}
-	r.readTopology(ctx, &f, where)
-	return f
+	r.readTopology(ctx, &facts, where)
+	return facts
 }
 
-// cachedFacts returns the facts that need no requests.
-func (r *Reader) cachedFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement) provisioning.Facts {
-	f := provisioning.Facts{
+// cachedFacts returns the facts that are known without a request to the API server.
+func (r *Reader) cachedFacts(
+	claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
+) provisioning.Facts {
+	facts := provisioning.Facts{
 		Claim:        claim,
 		Class:        class,
 		SelectedNode: where.Node,
@@ -58,79 +72,90 @@ func (r *Reader) cachedFacts(claim *corev1.PersistentVolumeClaim, class *storage
 		Outstanding:  where.Outstanding,
 		ExistingPV:   r.ExistingPV(claim),
 	}
-	f.Translated, f.TranslateErr = r.Settings.TranslateClass(class, r.Translator)
-	f.Source, f.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
-	return f
+	facts.Translated, facts.TranslateErr = r.Settings.TranslateClass(class, r.Translator)
+	facts.Source, facts.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
+	return facts
 }
 
-func (r *Reader) readTopology(ctx context.Context, f *provisioning.Facts, where provisioning.Placement) {
-	if r.Topologies == nil || f.TranslateErr != nil {
+// readTopology sets the topology requirement, if the driver supports topology.
+func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, where provisioning.Placement) {
+	if r.Topologies == nil || facts.TranslateErr != nil {
 		return
 	}
-	request := r.Settings.TopologyRequest(f.Claim, f.Translated, where)
-	if f.SourcePV != nil {
-		request.Near = f.SourcePV.Spec.NodeAffinity
+	request := r.Settings.TopologyRequest(facts.Claim, facts.Translated, where)
+	if facts.SourcePV != nil {
+		request.Near = facts.SourcePV.Spec.NodeAffinity
 	}
-	f.Requirement, f.RequirementErr = r.Topologies.Require(ctx, request)
+	facts.Requirement, facts.RequirementErr = r.Topologies.Require(ctx, request)
 }
 
 // isGranted reports whether the data source needs no ReferenceGrant or has one.
-func (r *Reader) isGranted(f *provisioning.Facts) (bool, error) {
-	if !f.Source.NeedsGrant(f.Claim.Namespace) {
+func (r *Reader) isGranted(facts *provisioning.Facts) (bool, error) {
+	if !facts.Source.NeedsGrant(facts.Claim.Namespace) {
 		return true, nil
 	}
-	grants, err := r.Cache.Grants(f.Source.Namespace)
-	return err == nil && source.Granted(f.Source, f.Claim.Namespace, grants), err
+	grants, err := r.Cache.Grants(facts.Source.Namespace)
+	return err == nil && source.Granted(facts.Source, facts.Claim.Namespace, grants), err
 }
 
-// readSource reads the data source if it may be used.
-func (r *Reader) readSource(ctx context.Context, f *provisioning.Facts) {
-	if f.Granted, f.GrantErr = r.isGranted(f); !f.Granted {
+// readSource reads the data source, unless a required ReferenceGrant is missing or unreadable.
+func (r *Reader) readSource(ctx context.Context, facts *provisioning.Facts) {
+	if facts.Granted, facts.GrantErr = r.isGranted(facts); !facts.Granted {
 		return
 	}
-	switch f.Source.Kind {
+	switch facts.Source.Kind {
 	case source.None, source.Populator:
+		// The driver copies nothing for these claims, so there is nothing to read.
 	case source.Snapshot:
-		r.readSnapshot(ctx, f)
+		r.readSnapshot(ctx, facts)
 	case source.Claim:
-		r.readSourceClaim(ctx, f)
+		r.readSourceClaim(ctx, facts)
 	}
 }
 
-func (r *Reader) readSnapshot(ctx context.Context, f *provisioning.Facts) {
+// readSnapshot reads the source VolumeSnapshot and, if it is bound, its VolumeSnapshotContent.
+func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.Facts) {
 	snapshots := r.Snapshots.SnapshotV1()
-	f.Snapshot, f.ContentErr = foundSnapshot(snapshots.VolumeSnapshots(f.Source.Namespace).Get(ctx, f.Source.Name, metav1.GetOptions{}))
-	if f.Snapshot != nil && f.Snapshot.Status != nil && f.Snapshot.Status.BoundVolumeSnapshotContentName != nil {
-		f.Content, f.ContentErr = foundSnapshot(snapshots.VolumeSnapshotContents().Get(ctx, *f.Snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{}))
+	facts.Snapshot, facts.ContentErr = foundSnapshot(
+		snapshots.VolumeSnapshots(facts.Source.Namespace).Get(ctx, facts.Source.Name, metav1.GetOptions{}))
+	if facts.Snapshot != nil && facts.Snapshot.Status != nil &&
+		facts.Snapshot.Status.BoundVolumeSnapshotContentName != nil {
+		facts.Content, facts.ContentErr = foundSnapshot(snapshots.VolumeSnapshotContents().Get(
+			ctx, *facts.Snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{}))
 	}
 }
 
-func (r *Reader) readSourceClaim(ctx context.Context, f *provisioning.Facts) {
-	f.SourceClaim = r.Cache.Claim(f.Source.Namespace, f.Source.Name)
-	if f.SourceClaim == nil {
+// readSourceClaim reads the claim that is to be cloned and, if it has one, its PersistentVolume.
+func (r *Reader) readSourceClaim(ctx context.Context, facts *provisioning.Facts) {
+	facts.SourceClaim = r.Cache.Claim(facts.Source.Namespace, facts.Source.Name)
+	if facts.SourceClaim == nil {
 		// The cache may be out of date.
-		f.SourceClaim, f.ContentErr = found(r.Client.CoreV1().PersistentVolumeClaims(f.Source.Namespace).Get(ctx, f.Source.Name, metav1.GetOptions{}))
+		facts.SourceClaim, facts.ContentErr = found(r.Client.CoreV1().PersistentVolumeClaims(facts.Source.Namespace).Get(
+			ctx, facts.Source.Name, metav1.GetOptions{}))
 	}
-	if f.SourceClaim != nil && f.SourceClaim.Spec.VolumeName != "" {
-		f.SourcePV, f.ContentErr = found(r.Client.CoreV1().PersistentVolumes().Get(ctx, f.SourceClaim.Spec.VolumeName, metav1.GetOptions{}))
+
+	if facts.SourceClaim != nil && facts.SourceClaim.Spec.VolumeName != "" {
+		facts.SourcePV, facts.ContentErr = found(r.Client.CoreV1().PersistentVolumes().Get(
+			ctx, facts.SourceClaim.Spec.VolumeName, metav1.GetOptions{}))
 	}
-	r.translateSource(f)
+	r.translateSource(facts)
 }
 
 // translateSource replaces a PersistentVolume of an in-tree plugin with its CSI form.
-func (r *Reader) translateSource(f *provisioning.Facts) {
-	pv := f.SourcePV
+func (r *Reader) translateSource(facts *provisioning.Facts) {
+	pv := facts.SourcePV
 	if pv == nil || pv.Spec.CSI != nil || r.Translator == nil || !r.Translator.IsMigratable(pv) {
 		return
 	}
 	var err error
-	if f.SourcePV, err = r.Translator.TranslateToCSI(pv); err != nil {
-		f.SourcePV = nil
-		f.ContentErr = fmt.Errorf("translate it to CSI: %w", err)
+	if facts.SourcePV, err = r.Translator.TranslateToCSI(pv); err != nil {
+		facts.SourcePV = nil
+		facts.ContentErr = fmt.Errorf("translate it to CSI: %w", err)
 	}
 }
 
-// foundSnapshot is found for VolumeSnapshots and their contents. The API server also answers NotFound if it does not serve these kinds.
+// foundSnapshot is like found, but for VolumeSnapshots and their contents. The API server also
+// answers NotFound if their CRDs are not installed, which must not be taken for a missing object.
 func foundSnapshot[T any](object *T, err error) (*T, error) {
 	if apierr.NotServed(err) {
 		return nil, source.ErrSnapshotsNotServed
@@ -138,14 +163,15 @@ func foundSnapshot[T any](object *T, err error) (*T, error) {
 	return found(object, err)
 }
 
-// RequestFacts returns the DeletionFacts that the DeleteVolume request depends on, without the other volumes.
+// RequestFacts returns the cached objects that the DeleteVolume request depends on. It leaves out
+// the other volumes that may share the data.
 func (r *Reader) RequestFacts(pv *corev1.PersistentVolume) provisioning.DeletionFacts {
-	f := provisioning.DeletionFacts{PV: pv, Node: r.Node, NodeTopology: r.NodeTopology}
+	facts := provisioning.DeletionFacts{PV: pv, Node: r.Node, NodeTopology: r.NodeTopology}
 	if name := volume.DeletionClass(pv); name != "" {
-		f.Class = r.Cache.Class(name)
+		facts.Class = r.Cache.Class(name)
 	}
 	if claim := pv.Spec.ClaimRef; claim != nil {
-		f.Claim = r.Cache.Claim(claim.Namespace, claim.Name)
+		facts.Claim = r.Cache.Claim(claim.Namespace, claim.Name)
 	}
-	return f
+	return facts
 }

@@ -15,56 +15,72 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// readReach sets SourceOutOfReach. After an error that is not known.
-func (r *Reader) readReach(ctx context.Context, f *provisioning.Facts) error {
+// readReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity of
+// the PersistentVolume that is to be cloned. After an error, the answer is unknown and the field is
+// false.
+func (r *Reader) readReach(ctx context.Context, facts *provisioning.Facts) error {
 	nodes, ok := r.Topologies.(optional.NodeLabels)
-	if !ok || f.SelectedNode == "" || f.SourcePV == nil || f.SourcePV.Spec.NodeAffinity == nil {
+	if !ok || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
 		return nil
 	}
-	reaches, err := nodes.Reaches(ctx, f.SelectedNode, f.SourcePV.Spec.NodeAffinity)
-	f.SourceOutOfReach = err == nil && !reaches
+	reaches, err := nodes.Reaches(ctx, facts.SelectedNode, facts.SourcePV.Spec.NodeAffinity)
+	facts.SourceOutOfReach = err == nil && !reaches
 	return err
 }
 
-// LocateSource returns where the data source of the claim is, as seen from this node in node deployment. The error says
-// why that is not known yet. The source of a clone is read from the API server only if the caches can't
-// tell, so the source's own node sends no request.
-func (r *Reader) LocateSource(ctx context.Context, claim *corev1.PersistentVolumeClaim) (provisioning.SourcePlace, error) {
-	f := provisioning.Facts{Claim: claim, SelectedNode: r.Node}
-	f.Source, f.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
-	if hasPlace := f.Source.Kind == source.Snapshot || f.Source.Kind == source.Claim && r.Topologies != nil; !hasPlace || f.SourceErr != nil {
-		return provisioning.SourcePlace{}, nil //nolint:nilerr // the owner reports an invalid reference
+// LocateSource returns where the data source of the claim is, and whether this node can reach it.
+// It is for --node-deployment, where each node runs a sidecar. An error says why the location is
+// not known yet.
+//
+// The source of a clone is read from the API server only if the caches can't tell, so the source's
+// own node sends no request.
+func (r *Reader) LocateSource(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim,
+) (provisioning.SourcePlace, error) {
+	facts := provisioning.Facts{Claim: claim, SelectedNode: r.Node}
+	facts.Source, facts.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
+	if hasPlace := facts.Source.Kind == source.Snapshot ||
+		facts.Source.Kind == source.Claim && r.Topologies != nil; !hasPlace || facts.SourceErr != nil {
+		return provisioning.SourcePlace{}, nil //nolint:nilerr // The node that takes the claim reports the error.
 	}
-	if err := r.readPlace(ctx, &f); err != nil {
-		return provisioning.SourcePlace{}, fmt.Errorf("no node takes the PVC until it is known where its data source %s %s/%s is: %w",
-			f.Source.KindName, f.Source.Namespace, f.Source.Name, err)
+
+	if err := r.readPlace(ctx, &facts); err != nil {
+		return provisioning.SourcePlace{}, fmt.Errorf(
+			"no node takes the PVC until it is known where its data source %s %s/%s is: %w",
+			facts.Source.KindName, facts.Source.Namespace, facts.Source.Name, err)
 	}
-	return f.SourcePlace(), nil
+	return facts.SourcePlace(), nil
 }
 
 // readPlace reads the facts that Facts.SourcePlace needs.
-func (r *Reader) readPlace(ctx context.Context, f *provisioning.Facts) error {
-	if granted, err := r.isGranted(f); !granted {
+func (r *Reader) readPlace(ctx context.Context, facts *provisioning.Facts) error {
+	if granted, err := r.isGranted(facts); !granted {
 		return cmp.Or(err, errors.New("no ReferenceGrant allows its use"))
 	}
-	if f.Source.Kind == source.Snapshot {
-		if r.readSnapshot(ctx, f); f.Content == nil {
-			return cmp.Or(f.ContentErr, errors.New("it is not found, or has no content yet"))
+
+	if facts.Source.Kind == source.Snapshot {
+		if r.readSnapshot(ctx, facts); facts.Content == nil {
+			return cmp.Or(facts.ContentErr, errors.New("it is not found, or has no content yet"))
 		}
 		return nil
 	}
-	f.SourcePV, f.ContentErr = r.pvOfClaim(ctx, types.NamespacedName{Namespace: f.Source.Namespace, Name: f.Source.Name})
-	if r.translateSource(f); f.SourcePV == nil {
-		return cmp.Or(f.ContentErr, errors.New("it is not found, or not bound yet"))
+
+	facts.SourcePV, facts.ContentErr = r.pvOfClaim(ctx,
+		types.NamespacedName{Namespace: facts.Source.Namespace, Name: facts.Source.Name})
+	if r.translateSource(facts); facts.SourcePV == nil {
+		return cmp.Or(facts.ContentErr, errors.New("it is not found, or not bound yet"))
 	}
-	if err := r.readReach(ctx, f); err != nil {
-		f.SourceOutOfReach = true // a node that cannot tell does not go first
+	if err := r.readReach(ctx, facts); err != nil {
+		// Nodes that reach the source get the first chance to take the claim. A node that can't
+		// tell must not be among them.
+		facts.SourceOutOfReach = true
 	}
 	return nil
 }
 
 // pvOfClaim returns the PV of the PVC with that name, or nil if that PVC is missing or has none.
 func (r *Reader) pvOfClaim(ctx context.Context, name types.NamespacedName) (*corev1.PersistentVolume, error) {
+	// The scope is nil unless the cache omits the objects of other nodes.
 	scope := nodecache.Of(r.Cache)
 	if scope == nil {
 		if claim := r.Cache.Claim(name.Namespace, name.Name); claim != nil {
@@ -80,9 +96,11 @@ func (r *Reader) pvOfClaim(ctx context.Context, name types.NamespacedName) (*cor
 	if claim == nil || claim.Spec.VolumeName == "" {
 		return nil, err
 	}
+
 	pv, err := r.PV(ctx, claim.Spec.VolumeName)
 	if pv != nil && r.HandleOf(pv) == "" {
-		// No node can clone the volume of another driver. Without a place, any may take the PVC and say so.
+		// No node can clone the volume of another driver. Without the affinity, any node may take
+		// the PVC and report that error.
 		pv.Spec.NodeAffinity = nil
 	}
 	return pv, err

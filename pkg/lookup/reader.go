@@ -21,59 +21,77 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// Cache has the watched objects. They are read-only. Its methods return nil for an object that does not exist.
-// The sidecar of a node also lacks the PVs and PVCs that it doesn't need; see docs/design/node-caches.md.
+// Cache provides the objects in the informer caches, which callers must not modify. Its methods
+// return nil for an object that does not exist. A sidecar that runs on each node also omits the PVs
+// and PVCs that it doesn't need; see docs/design/node-caches.md.
 type Cache interface {
 	Claim(namespace, name string) *corev1.PersistentVolumeClaim
 	PV(name string) *corev1.PersistentVolume
 	Class(name string) *storagev1.StorageClass
-	// PVsByHandle returns the PersistentVolumes with the volume handle; see provisioning.HandleOf. The slice belongs to the caller.
+	// PVsByHandle returns the PersistentVolumes with the volume handle, as provisioning.HandleOf
+	// determines it. The caller may modify the slice.
 	PVsByHandle(handle string) []*corev1.PersistentVolume
-	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume, or none if they are not watched.
+	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume. The result is empty if
+	// VolumeAttachments are not watched.
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
 	// Grants returns the ReferenceGrants of a namespace, or an error if they could not be read.
 	Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error)
-	// CaughtUp reports whether the cache has all changes of the resource from before the controllers of this process started.
+	// CaughtUp reports whether the cache has all changes to the resource that were made before the
+	// controllers of this process started.
 	CaughtUp(resource cluster.Resource) bool
 }
 
-// Topologies computes topology requirements. They are read-only.
+// Topologies computes the topology requirements of CreateVolume requests. Callers must not modify
+// the results.
 type Topologies interface {
 	Require(ctx context.Context, in topology.Request) (*csi.TopologyRequirement, error)
 }
 
-// Reader reads objects for one driver. Its fields must not change after the first call. It is safe for concurrent use.
+// Reader reads Kubernetes objects for one CSI driver, from the caches or from the API server. Its
+// fields must not change after the first call. It is safe for concurrent use.
 type Reader struct {
 	Client    kubernetes.Interface
 	Snapshots snapshotclient.Interface
 	Cache     Cache
 	Settings  provisioning.Settings
-	// DeletionClient has its own rate limit, for the reads that confirm a deletion. Default: Client.
+	// DeletionClient sends the reads that confirm a deletion, so that they have their own rate
+	// limit. It defaults to Client.
 	DeletionClient kubernetes.Interface
-	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave. Default: DeletionClient.
+	// BeforeSaveClient sends the reads of ClaimantBeforeSave, so that they have their own rate
+	// limit. It defaults to DeletionClient.
 	BeforeSaveClient kubernetes.Interface
-	// Topologies is nil if the driver has no topology.
+	// Topologies is nil if the driver does not support topology.
 	Topologies Topologies
 	// Translator is nil if the driver replaces no in-tree plugin.
 	Translator provisioning.Translator
-	// VACEnabled reports whether the feature gate VolumeAttributesClass is enabled; nil means disabled.
+	// VACEnabled reports whether the feature gate VolumeAttributesClass is enabled. If the function
+	// is nil, the gate counts as disabled.
 	VACEnabled func() bool
-	// Node is the node of this process in node deployment, else empty. NodeTopology is its topology; nil if unknown.
-	Node         string
+	// Node is the name of this process's node with --node-deployment, and is empty otherwise.
+	Node string
+	// NodeTopology is the topology of that node, or nil if it is unknown.
 	NodeTopology *csi.Topology
 
-	listedPVs         sharedList[*volumeList]
-	listedAttachments sharedList[nameIndex] // by the name of the PersistentVolume
-	listedNamesakes   sharedList[nameIndex] // by namesakeKey
-	currentReads      readLimit
+	// listedPVs has the PersistentVolumes that the cache may lack until it has caught up.
+	listedPVs sharedList[*volumeList]
+	// listedAttachments has the names of such VolumeAttachments, by the name of their PV.
+	listedAttachments sharedList[nameIndex]
+	// listedNamesakes has the names of such PVs, by the namespace and name in their claimRef.
+	listedNamesakes sharedList[nameIndex]
+	// currentReads limits how many claims Current reads at the same time.
+	currentReads readLimit
 }
 
 // Claim reads a claim from the API server. It returns nil if no claim with this UID exists.
-func (r *Reader) Claim(ctx context.Context, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
+func (r *Reader) Claim(
+	ctx context.Context, namespace, name string, uid types.UID,
+) (*corev1.PersistentVolumeClaim, error) {
 	return getClaim(ctx, r.Client, namespace, name, uid)
 }
 
-func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name string, uid types.UID) (*corev1.PersistentVolumeClaim, error) {
+func getClaim(
+	ctx context.Context, client kubernetes.Interface, namespace, name string, uid types.UID,
+) (*corev1.PersistentVolumeClaim, error) {
 	live, err := getNamedClaim(ctx, client, namespace, name)
 	if live == nil || live.UID != uid {
 		return nil, err
@@ -81,11 +99,14 @@ func getClaim(ctx context.Context, client kubernetes.Interface, namespace, name 
 	return live, nil
 }
 
-// getNamedClaim returns the claim with that name, whatever its UID; nil for none.
-func getNamedClaim(ctx context.Context, client kubernetes.Interface, namespace, name string) (*corev1.PersistentVolumeClaim, error) {
+// getNamedClaim reads the claim with that name, whatever its UID. It returns nil if there is none.
+func getNamedClaim(
+	ctx context.Context, client kubernetes.Interface, namespace, name string,
+) (*corev1.PersistentVolumeClaim, error) {
 	claims := client.CoreV1().PersistentVolumeClaims(namespace)
 	live, err := found(claims.Get(ctx, name, metav1.GetOptions{}))
-	if apierrors.IsForbidden(err) { // list is granted, or the caches would not work
+	if apierrors.IsForbidden(err) {
+		// Fall back to a list. The sidecar has that permission, or its caches would not work.
 		var list *corev1.PersistentVolumeClaimList
 		if list, err = claims.List(ctx, named(name)); err == nil && len(list.Items) > 0 {
 			live = &list.Items[0]
@@ -97,7 +118,8 @@ func getNamedClaim(ctx context.Context, client kubernetes.Interface, namespace, 
 	return live, nil
 }
 
-// PV reads a PersistentVolume from the API server; nil if it does not exist. Without permission for get it uses list, which the caches need too.
+// PV reads a PersistentVolume from the API server, and returns nil if it does not exist. Without
+// permission to get PersistentVolumes, it falls back to a list, which the caches need too.
 func (r *Reader) PV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
 	return getPV(ctx, r.Client, name)
 }
@@ -118,15 +140,17 @@ func getPV(ctx context.Context, client kubernetes.Interface, name string) (*core
 	return live, nil
 }
 
-// earlierNames is implemented by a Cache that finds the PersistentVolumes that Settings.HasEarlierName selects.
+// earlierNames is implemented by a Cache that can find a claim's PersistentVolume even if that was
+// named under earlier values of the --volume-name-* flags. See Settings.HasEarlierName.
 type earlierNames interface {
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume
 }
 
 var _ earlierNames = (*cluster.Informers)(nil)
 
-// ExistingPV returns the cached PersistentVolume with the name of the claim's volume; nil for none. It may be for another claim. If the flags
-// for names have changed since a PersistentVolume was saved for the claim, it returns that one.
+// ExistingPV returns the cached PersistentVolume that has the name of the claim's volume, or nil if
+// there is none. That PersistentVolume may belong to another claim. If one was saved for the claim
+// before the --volume-name-* flags changed, ExistingPV returns that one instead.
 func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
 	name, err := r.Settings.ClaimVolumeName(claim)
 	if err != nil {
@@ -135,7 +159,8 @@ func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.Persist
 	return r.orEarlier(r.Cache.PV(name), claim.UID)
 }
 
-// orEarlier returns pv, which may be nil, unless only a PersistentVolume with an earlier name is for the claim.
+// orEarlier returns pv if it belongs to the claim. Otherwise it prefers a PersistentVolume that was
+// saved for the claim under an earlier name, and falls back to pv, which may be nil.
 func (r *Reader) orEarlier(pv *corev1.PersistentVolume, claim types.UID) *corev1.PersistentVolume {
 	cache, ok := r.Cache.(earlierNames)
 	if !ok || pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim {
@@ -149,7 +174,7 @@ func named(name string) metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()}
 }
 
-// found returns nil without an error for an object that does not exist.
+// found takes the results of a Get, and turns a NotFound error into a nil object without an error.
 func found[T any](object *T, err error) (*T, error) {
 	if apierrors.IsNotFound(err) {
 		return nil, nil //nolint:nilnil // nil means that the object does not exist

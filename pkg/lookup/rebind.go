@@ -17,24 +17,29 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// namesakeIndex is implemented by a Cache that finds PersistentVolumes by the name of their claim.
+// namesakeIndex is implemented by a Cache that can find the namesakes of a claim: the
+// PersistentVolumes whose claimRef has the claim's namespace and name, whatever its UID. A
+// recreated claim may be rebound to one of them; see package rebind.
 type namesakeIndex interface {
 	PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume
 }
 
 var _ namesakeIndex = (*cluster.Informers)(nil)
 
-// CachedNamesakes returns the cached PersistentVolumes of the claim's class that refer to a claim of its name.
+// CachedNamesakes returns the cached PersistentVolumes of the claim's class whose claimRef has the
+// claim's namespace and name.
 func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.PersistentVolume {
 	index, ok := r.Cache.(namesakeIndex)
 	if !ok {
 		return nil
 	}
-	return index.PVsOfClaimName(volume.ClassName(claim), types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name})
+	return index.PVsOfClaimName(volume.ClassName(claim),
+		types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name})
 }
 
-// NamesakeNames returns the names of the PersistentVolumes that may refer to a claim of this one's name. Until the cache
-// has caught up, it also looks at a list that all callers share.
+// NamesakeNames returns the names of the PersistentVolumes whose claimRef may have the claim's
+// namespace and name. Until the cache has caught up with the writes of the previous process, it
+// also consults one list that all callers share. The result may contain duplicates.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
 	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
 	if err != nil {
@@ -49,7 +54,8 @@ func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolu
 
 func namesakeKey(namespace, name string) string { return namespace + "/" + name }
 
-// listNamesakes returns the PersistentVolumes of the driver by namesakeKey, except those that the cache would drop.
+// listNamesakes lists the driver's PersistentVolumes, and returns their names by the namesakeKey of
+// their claimRef. It skips those that the cache of this node would not store.
 func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
 	scope := nodecache.Of(r.Cache)
@@ -68,38 +74,43 @@ func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
 	return index, nil
 }
 
-// RebindFacts reads the PersistentVolumes with these names from the API server, and then the claim. Facts.Claim is nil
-// if that is gone. Without names it sends no request.
+// RebindFacts reads the named PersistentVolumes from the API server, and then the claim.
+// Facts.Claim is nil if the claim is gone. If names is empty, it sends no request.
 func (r *Reader) RebindFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, names []string,
-) (f rebind.Facts, err error) {
-	f = rebind.Facts{Settings: r.Settings, Claim: claim, Class: class}
+) (facts rebind.Facts, err error) {
+	facts = rebind.Facts{Settings: r.Settings, Claim: claim, Class: class}
 	if len(names) == 0 {
-		return f, nil
+		return facts, nil
 	}
+
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		pv, err := r.PV(ctx, name)
 		if err != nil {
-			return f, err
+			return facts, err
 		}
 		if pv != nil {
-			f.Volumes = append(f.Volumes, rebind.VolumeOf(r.Settings, pv, class, time.Now()))
+			facts.Volumes = append(facts.Volumes, rebind.VolumeOf(r.Settings, pv, class, time.Now()))
 		}
 	}
-	f.Claim, err = r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
-	return f, err
+
+	// The claim is read last. Otherwise a volume could belong to a later claim of the same name.
+	facts.Claim, err = r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
+	return facts, err
 }
 
-// DecideRebind is rebind.Decide, and first sets f.NamespaceCreated if the decision depends on that. If the namespace
-// cannot be read, the error comes with the decision that is not final.
-func (r *Reader) DecideRebind(ctx context.Context, f *rebind.Facts) (d rebind.Decision, err error) {
-	if d = rebind.Decide(*f); !d.NeedsNamespace {
-		return d, nil
+// DecideRebind calls rebind.Decide. If the decision depends on the age of the namespace, it reads
+// the namespace, sets facts.NamespaceCreated and decides again. If that read fails, it returns the
+// provisional decision together with the error.
+func (r *Reader) DecideRebind(ctx context.Context, facts *rebind.Facts) (decision rebind.Decision, err error) {
+	if decision = rebind.Decide(*facts); !decision.NeedsNamespace {
+		return decision, nil
 	}
-	namespace, err := r.Client.CoreV1().Namespaces().Get(ctx, f.Claim.Namespace, metav1.GetOptions{})
+
+	namespace, err := r.Client.CoreV1().Namespaces().Get(ctx, facts.Claim.Namespace, metav1.GetOptions{})
 	if err != nil {
-		return d, fmt.Errorf("read namespace %s: %w", f.Claim.Namespace, err)
+		return decision, fmt.Errorf("read namespace %s: %w", facts.Claim.Namespace, err)
 	}
-	f.NamespaceCreated = namespace.CreationTimestamp.Time
-	return rebind.Decide(*f), nil
+	facts.NamespaceCreated = namespace.CreationTimestamp.Time
+	return rebind.Decide(*facts), nil
 }

@@ -19,25 +19,34 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
-// caughtUpPoll is how often a running list checks whether it is still needed.
+// caughtUpPoll is how often a running list checks whether the cache has caught up, which makes the
+// list unnecessary.
 const caughtUpPoll = 50 * time.Millisecond
 
-// errCaughtUp is the cause with which such a list is canceled.
+// errCaughtUp is the cause with which an unnecessary list is canceled.
 var errCaughtUp = errors.New("the cache has caught up")
 
-// nameIndex has the names of objects by a key.
+// nameIndex maps a key to the names of the objects that have it.
 type nameIndex map[string][]string
 
-// sharedList tells of objects that a cache may lack after a takeover. One list is enough for all workers: a later change
-// has a higher version than the takeover, so the cache has caught up when it shows that change. The zero value has not
-// listed yet. Safe for concurrent use.
+// sharedList lists a resource from the API server while its informer cache is catching up. After a
+// process starts or takes over as the leader, the cache may lack the last writes of the previous
+// process.
+//
+// One list is enough for all workers. Any later change has a higher resource version than the
+// takeover, so the cache has caught up by the time it shows that change.
+//
+// The zero value is ready for use. A sharedList is safe for concurrent use.
 type sharedList[Index nameIndex | *volumeList] struct {
 	listing singleflight.Group
-	index   atomic.Pointer[Index] // nil before the list, and after the cache has caught up
+	// index is the result of the list. It is nil before the list, and is dropped once the cache has
+	// caught up.
+	index atomic.Pointer[Index]
 }
 
-// get returns the read-only index of the listed objects, which may have changed by now; nil if the cache has caught up.
-// Concurrent callers also share the error of a list, and the next caller tries again.
+// get returns the index of the listed objects, or nil if the cache has caught up. The index is
+// read-only, and the objects may have changed since the list. If the list fails, all concurrent
+// callers get the error, and the next caller retries.
 //
 // The list is canceled once the cache has caught up, so the caller must read the cache afterwards.
 func (s *sharedList[Index]) get(
@@ -54,6 +63,7 @@ func (s *sharedList[Index]) get(
 		}
 		listing, cancel := untilCaughtUp(ctx, cache, resource)
 		defer cancel()
+
 		index, err := list(listing)
 		if errors.Is(context.Cause(listing), errCaughtUp) {
 			return Index(nil), nil
@@ -79,27 +89,31 @@ func untilCaughtUp(ctx context.Context, cache Cache, resource cluster.Resource) 
 	return ctx, func() { cancel(nil) }
 }
 
-// volumeList has the PersistentVolumes of the driver as they were at the takeover.
+// volumeList has the PersistentVolumes that may share data with the driver's volumes, as they were
+// when they were listed.
 type volumeList struct {
-	// cached has the names of the Bound ones that the cache has in the same version. Those are nearly
-	// all, and copies of them would take more memory than the cache itself.
+	// cached has the names of the Bound PersistentVolumes that the cache has in the same version.
+	// That applies to nearly all, and copies of them would take more memory than the cache itself.
 	cached sets.Set[string]
-	// others has the rest.
+	// others has the remaining PersistentVolumes.
 	others guard.Index
 }
 
-// listedVolumes returns nil if the cache has caught up.
+// listedVolumes returns the shared list of PersistentVolumes, or nil if the cache has caught up.
 func (r *Reader) listedVolumes(ctx context.Context) (*volumeList, error) {
 	return r.listedPVs.get(ctx, r.Cache, cluster.PVs, r.listPVs)
 }
 
 func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 	list := &volumeList{cached: sets.New[string](), others: guard.Index{}}
-	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.deletionClient().CoreV1().PersistentVolumes().List) {
+	for pv, err := range cluster.Items[corev1.PersistentVolume](
+		ctx, r.deletionClient().CoreV1().PersistentVolumes().List,
+	) {
 		if err != nil {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
-		// No guard looks at the volumes of other nodes, and a node's cache lacks them, so all would be copied.
+		// The checks before a deletion ignore the volumes of other nodes. A node's cache lacks
+		// them, so they would all be copied below.
 		if !r.MayShareData(pv) {
 			continue
 		}
@@ -121,7 +135,8 @@ func sameVersion(a, b metav1.Object) bool {
 	return a.GetUID() == b.GetUID() && a.GetResourceVersion() != "" && a.GetResourceVersion() == b.GetResourceVersion()
 }
 
-// listAttachments returns the VolumeAttachments that the cache lacks, by the name of their PersistentVolume.
+// listAttachments returns the names of the VolumeAttachments that are missing or outdated in the
+// cache, by the name of their PersistentVolume.
 func (r *Reader) listAttachments(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
 	client := r.deletionClient().StorageV1().VolumeAttachments()
@@ -130,7 +145,8 @@ func (r *Reader) listAttachments(ctx context.Context) (nameIndex, error) {
 			return nil, err
 		}
 		isSame := func(cached *storagev1.VolumeAttachment) bool { return sameVersion(cached, attachment) }
-		if pv := attachment.Spec.Source.PersistentVolumeName; pv != nil && !slices.ContainsFunc(r.Cache.AttachmentsOf(*pv), isSame) {
+		if pv := attachment.Spec.Source.PersistentVolumeName; pv != nil &&
+			!slices.ContainsFunc(r.Cache.AttachmentsOf(*pv), isSame) {
 			index[*pv] = append(index[*pv], attachment.Name)
 		}
 	}

@@ -16,19 +16,26 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// deletionIndexes is implemented by a Cache that finds what the guards of a deletion ask for.
+// deletionIndexes is implemented by a Cache that has the indexes for the guards, which are the
+// checks that decide whether a volume may be deleted. Volumes can share data by having the same
+// handle or the same directory, such as an NFS path, so deleting one can erase another.
 type deletionIndexes interface {
+	// PVsByPath returns the PersistentVolumes whose directory has that path.
 	PVsByPath(path string) []*corev1.PersistentVolume
 	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
+	// ClaimsAskingFor returns the unbound claims that name the PersistentVolume in volumeName.
 	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
 }
 
 var _ deletionIndexes = (*cluster.Informers)(nil)
 
-// Objects returns the caches as the guards of a deletion see them.
+// Objects returns the view of the caches that the guards evaluate.
 func (r *Reader) Objects() guard.Objects {
 	return guard.Objects{
-		Settings: r.Settings, Sharing: r.Sharing, Claim: r.Cache.Claim, Asking: indexesOf(r.Cache).ClaimsAskingFor,
+		Settings:      r.Settings,
+		Sharing:       r.Sharing,
+		Claim:         r.Cache.Claim,
+		Asking:        indexesOf(r.Cache).ClaimsAskingFor,
 		AttachmentsOf: r.Cache.AttachmentsOf,
 		Volume: func(pvName string) provisioning.Volume {
 			if pv := r.Cache.PV(pvName); pv != nil {
@@ -39,18 +46,20 @@ func (r *Reader) Objects() guard.Objects {
 	}
 }
 
-// VolumeOf returns the volume of pv.
+// VolumeOf describes the volume of pv, including its handle, its directory and its cached class.
 func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
-	return guard.VolumeOf(r.Settings, pv, r.HandleOf(pv), r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)), time.Now())
+	return guard.VolumeOf(r.Settings, pv, r.HandleOf(pv),
+		r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)), time.Now())
 }
 
-// Sharing returns the volumes of the cached PersistentVolumes whose data DeleteVolume for v may erase, including v
-// itself. They are sorted by name.
+// Sharing returns the volumes of the cached PersistentVolumes whose data DeleteVolume for v may
+// erase, including v itself. They are sorted by name.
 func (r *Reader) Sharing(v provisioning.Volume) []provisioning.Volume {
 	return r.volumesOf(r.cachedCandidates(v), v.SharesData)
 }
 
-// cachedCandidates is guard.Index.Candidates for the cache.
+// cachedCandidates returns the cached PersistentVolumes that have the handle of v or the path that
+// its deletion erases. The result may contain duplicates.
 func (r *Reader) cachedCandidates(v provisioning.Volume) []*corev1.PersistentVolume {
 	pvs := r.Cache.PVsByHandle(v.Handle)
 	if v.Directory.Known {
@@ -59,8 +68,9 @@ func (r *Reader) cachedCandidates(v provisioning.Volume) []*corev1.PersistentVol
 	return pvs
 }
 
-// ReleasedSharing returns the volumes that ask for their deletion, and whose DeleteVolume may erase the data of v. It
-// is quick also if thousands of bound volumes have one directory.
+// ReleasedSharing returns the released volumes that are to be deleted (see volume.ShouldDelete),
+// and whose deletion may erase the data of v. It is fast even if thousands of bound volumes share
+// one directory.
 func (r *Reader) ReleasedSharing(v provisioning.Volume) []provisioning.Volume {
 	pvs := r.Cache.PVsByHandle(v.Handle)
 	if v.Directory.Path != "" {
@@ -74,16 +84,20 @@ func (r *Reader) releasedSharing(v provisioning.Volume, pvs []*corev1.Persistent
 	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(v) })
 }
 
-// MayShareData reports whether pv can have the data of a volume that this process deletes.
+// MayShareData reports whether pv could share data with a volume that this process deletes.
 func (r *Reader) MayShareData(pv *corev1.PersistentVolume) bool {
 	if directory.IsStaticNFS(pv) {
-		return r.Node == "" // It would cost memory on every node.
+		// Sidecars that run on each node ignore these PVs, which would cost memory on every node.
+		return r.Node == ""
 	}
 	return r.HandleOf(pv) != "" && !r.OnOtherNode(pv)
 }
 
-// volumesOf returns the volumes that may share data and that match, each once and sorted by name. It changes pvs.
-func (r *Reader) volumesOf(pvs []*corev1.PersistentVolume, matches func(provisioning.Volume) bool) (found []provisioning.Volume) {
+// volumesOf returns the volumes of pvs for which both MayShareData and matches are true, sorted by
+// name and without duplicates. It modifies the slice pvs.
+func (r *Reader) volumesOf(
+	pvs []*corev1.PersistentVolume, matches func(provisioning.Volume) bool,
+) (found []provisioning.Volume) {
 	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
 	for _, pv := range slices.CompactFunc(pvs, func(a, b *corev1.PersistentVolume) bool { return a.Name == b.Name }) {
 		if other := r.VolumeOf(pv); matches(other) && r.MayShareData(pv) {
@@ -93,8 +107,8 @@ func (r *Reader) volumesOf(pvs []*corev1.PersistentVolume, matches func(provisio
 	return found
 }
 
-// CurrentSharing is Sharing, but it has all that happened before a takeover. Until the cache has caught up, the volumes
-// come from one list that all callers share.
+// CurrentSharing is like Sharing, but also reflects the last writes of the previous process. Until
+// the cache has caught up with those, the volumes come from one list that all callers share.
 func (r *Reader) CurrentSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
@@ -103,11 +117,15 @@ func (r *Reader) CurrentSharing(ctx context.Context, v provisioning.Volume) ([]p
 	case listed == nil:
 		return r.Sharing(v), nil
 	}
-	confirmed := slices.DeleteFunc(r.cachedCandidates(v), func(pv *corev1.PersistentVolume) bool { return !listed.cached.Has(pv.Name) })
+
+	confirmed := slices.DeleteFunc(r.cachedCandidates(v), func(pv *corev1.PersistentVolume) bool {
+		return !listed.cached.Has(pv.Name)
+	})
 	return r.volumesOf(append(confirmed, listed.others.Candidates(v)...), v.SharesData), nil
 }
 
-// CurrentReleasedSharing is to ReleasedSharing what CurrentSharing is to Sharing.
+// CurrentReleasedSharing is like ReleasedSharing, but uses the shared list until the cache has
+// caught up, as CurrentSharing does.
 func (r *Reader) CurrentReleasedSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
@@ -119,21 +137,24 @@ func (r *Reader) CurrentReleasedSharing(ctx context.Context, v provisioning.Volu
 	return r.releasedSharing(v, listed.others.Candidates(v)), nil
 }
 
-// LiveSharing is Sharing without the PersistentVolume of v, and with the current objects of the API server. It reads
-// each of them.
+// LiveSharing is like CurrentSharing, but then reads each PersistentVolume from the API server. It
+// leaves out the PersistentVolume of v itself.
 func (r *Reader) LiveSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
 	current, err := r.CurrentSharing(ctx, v)
 	if err != nil {
 		return nil, err
 	}
+
 	var names []string
 	for _, other := range append(current, r.Sharing(v)...) {
 		if v.PV == nil || other.Name != v.Name {
 			names = append(names, other.Name)
 		}
 	}
+
 	if v.Directory.Known && v.Claim.Name != "" {
-		// A watch may lag by longer than another process takes to give the directory to a new claim of that name.
+		// Another process may have given the directory to a new claim of the same name, and the
+		// watch may not show that yet.
 		claim, err := getNamedClaim(ctx, r.deletionClient(), v.Claim.Namespace, v.Claim.Name)
 		if err != nil {
 			return nil, err
@@ -142,11 +163,15 @@ func (r *Reader) LiveSharing(ctx context.Context, v provisioning.Volume) ([]prov
 			names = append(names, claim.Spec.VolumeName)
 		}
 	}
+
 	return r.readSharing(ctx, v, names)
 }
 
-// readSharing reads these PersistentVolumes, and returns the volumes whose data DeleteVolume for v may erase.
-func (r *Reader) readSharing(ctx context.Context, v provisioning.Volume, names []string) ([]provisioning.Volume, error) {
+// readSharing reads the named PersistentVolumes from the API server, and returns the volumes whose
+// data DeleteVolume for v may erase.
+func (r *Reader) readSharing(
+	ctx context.Context, v provisioning.Volume, names []string,
+) ([]provisioning.Volume, error) {
 	var pvs []*corev1.PersistentVolume
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -161,7 +186,8 @@ func (r *Reader) readSharing(ctx context.Context, v provisioning.Volume, names [
 	return r.volumesOf(pvs, v.SharesData), nil
 }
 
-// OtherPVs returns the current PersistentVolumes with the handle, except the one of that name; see LiveSharing.
+// OtherPVs returns the PersistentVolumes with the handle, other than the one named except. Like
+// LiveSharing, it reads them from the API server.
 func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1.PersistentVolume, error) {
 	sharing, err := r.LiveSharing(ctx, provisioning.Volume{Name: except, Handle: handle, PV: &corev1.PersistentVolume{}})
 	var others []*corev1.PersistentVolume
@@ -171,8 +197,9 @@ func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1
 	return others, err
 }
 
-// CheckVolumeUnused is provisioning.CheckUnused for a volume without a PersistentVolume, with the cache and then with
-// the API server.
+// CheckVolumeUnused returns an error if another volume may need the data of v, which has no
+// PersistentVolume. It runs provisioning.CheckUnused against the cache first, and then against the
+// API server.
 func (r *Reader) CheckVolumeUnused(ctx context.Context, v provisioning.Volume) error {
 	if err := provisioning.CheckUnused(v, r.Sharing(v)); err != nil {
 		return err

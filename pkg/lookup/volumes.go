@@ -17,17 +17,20 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Instance returns what tells the PersistentVolumes of this process from others.
+// Instance returns the settings that distinguish the PersistentVolumes of this process from those
+// of other drivers and nodes.
 func (r *Reader) Instance() provisioning.Instance {
 	return provisioning.Instance{Settings: r.Settings, Translator: r.Translator, Node: r.Node, Topology: r.NodeTopology}
 }
 
-// HandleOf returns the volume handle of pv; see provisioning.HandleOf.
+// HandleOf returns the volume handle of pv. It is empty for the volume of another driver; see
+// provisioning.HandleOf.
 func (r *Reader) HandleOf(pv *corev1.PersistentVolume) string {
 	return provisioning.HandleOf(r.Settings.Driver, r.Translator)(pv)
 }
 
-// ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim; nil for none.
+// ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim, or nil if
+// there is none.
 func (r *Reader) ProvisionedPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
 	if pv := r.ExistingPV(claim); pv != nil && r.Settings.IsVolumeOf(pv, claim.UID, "", r.Translator) {
 		return pv
@@ -35,7 +38,7 @@ func (r *Reader) ProvisionedPV(claim *corev1.PersistentVolumeClaim) *corev1.Pers
 	return nil
 }
 
-// CachedPV returns the cached version of pv; nil if the cache has no object with its UID.
+// CachedPV returns the cached version of pv, or nil if the cache has no object with its UID.
 func (r *Reader) CachedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	if cached := r.Cache.PV(pv.Name); cached != nil && cached.UID == pv.UID {
 		return cached
@@ -45,7 +48,7 @@ func (r *Reader) CachedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume 
 
 func (r *Reader) deletionClient() kubernetes.Interface { return cmp.Or(r.DeletionClient, r.Client) }
 
-// LivePV returns the current version of pv from the API server; nil if no object with its UID exists.
+// LivePV reads pv from the API server. It returns nil if no object with its UID exists.
 func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error) {
 	live, err := r.LivePVNamed(ctx, pv.Name)
 	if err != nil || live == nil || live.UID != pv.UID {
@@ -54,35 +57,41 @@ func (r *Reader) LivePV(ctx context.Context, pv *corev1.PersistentVolume) (*core
 	return live, nil
 }
 
-// LivePVNamed is LivePV for the PersistentVolume with that name, whatever its UID.
+// LivePVNamed is like LivePV, but returns the PersistentVolume with that name, whatever its UID.
 func (r *Reader) LivePVNamed(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
 	return getPV(ctx, r.deletionClient(), name)
 }
 
-// Claimant reads the claim with the name in the claimRef of pv from the API server, whatever its UID; nil for none. pv
-// must have a claimRef.
+// Claimant reads the claim that the claimRef of pv names from the API server, whatever its UID. It
+// returns nil if there is none. pv must have a claimRef.
 func (r *Reader) Claimant(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
 	return getNamedClaim(ctx, r.deletionClient(), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 }
 
-// ClaimantBeforeSave is Claimant for a PersistentVolume that is about to be created.
-func (r *Reader) ClaimantBeforeSave(ctx context.Context, pv *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
-	return getNamedClaim(ctx, cmp.Or(r.BeforeSaveClient, r.deletionClient()), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+// ClaimantBeforeSave is like Claimant, but is for a PersistentVolume that is about to be created.
+// It uses BeforeSaveClient.
+func (r *Reader) ClaimantBeforeSave(
+	ctx context.Context, pv *corev1.PersistentVolume,
+) (*corev1.PersistentVolumeClaim, error) {
+	return getNamedClaim(ctx, cmp.Or(r.BeforeSaveClient, r.deletionClient()),
+		pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 }
 
-// PVsByHandle returns the cached PersistentVolumes with the volume handle. In node deployment it excludes those of other nodes:
-// drivers with local volumes may use the same handle on several nodes.
+// PVsByHandle returns the cached PersistentVolumes with the volume handle. With --node-deployment
+// it excludes those of other nodes, because a driver with local volumes may use the same handle on
+// several nodes.
 func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// OnOtherNode is Settings.OnOtherNode for the node of this process. It translates an in-tree volume.
+// OnOtherNode reports whether pv belongs to a node other than that of this process. Unlike
+// Settings.OnOtherNode, it translates an in-tree volume first.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return intree.OnOtherNode(&r.Settings, r.Translator, pv, r.Node, r.NodeTopology)
 }
 
-// Unreachable reports whether it is certain that no node can reach a volume with these topologies. The instance of a
-// node does not know the others.
+// Unreachable reports whether it is certain that no node can reach a volume with these topologies.
+// It returns false with --node-deployment, where a sidecar does not know the other nodes.
 func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
 	nodes, ok := r.Topologies.(optional.AllNodes)
 	return ok && r.Node == "" && nodes.Unreachable(accessible)
@@ -117,15 +126,19 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-// CheckDetachedLive is CheckDetached, and until the cache has caught up it also looks at a list that all callers share.
+// CheckDetachedLive is like CheckDetached, but also finds VolumeAttachments that the cache lacks
+// because it is still catching up after a start or a change of leader. Those come from one list
+// that all callers share.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
 	if err := r.CheckDetached(pv); err != nil {
 		return err
 	}
+
 	listed, err := r.listedAttachments.get(ctx, r.Cache, cluster.Attachments, r.listAttachments)
 	if err != nil {
 		return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
 	}
+	// The list may be old, so check that each attachment still exists.
 	for _, name := range listed[pv.Name] {
 		live, err := r.deletionClient().StorageV1().VolumeAttachments().List(ctx, named(name))
 		if err != nil {
@@ -135,5 +148,8 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 			return &AttachedError{pv: pv.Name, attachment: &live.Items[0]}
 		}
 	}
-	return r.CheckDetached(pv) // The list leaves out what has reached the cache meanwhile.
+
+	// Check the cache again, because the list omits attachments that have reached the cache since
+	// the first check.
+	return r.CheckDetached(pv)
 }
