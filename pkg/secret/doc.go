@@ -1,2 +1,3 @@
-// Package secret resolves the references to Secrets in the parameters of a StorageClass. It reads no Secrets.
+// Package secret determines which Secrets the parameters of a StorageClass name for the calls to a
+// CSI driver. It expands templates such as ${pvc.namespace}, and does not read the Secrets.
 package secret

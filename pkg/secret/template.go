@@ -10,16 +10,19 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Names holds the values for the tokens in templates.
+// Names holds the values for the tokens, such as ${pvc.name}, that a StorageClass can use in the
+// name and namespace of a Secret.
 type Names struct {
-	// PVName is the name of the PersistentVolume.
-	PVName                    string
-	ClaimName, ClaimNamespace string
-	// ClaimAnnotations are the annotations of the claim, nil if it does not exist. Read-only.
+	PVName         string
+	ClaimName      string
+	ClaimNamespace string
+	// ClaimAnnotations are the annotations of the claim, or nil if the claim does not exist. They
+	// are read-only.
 	ClaimAnnotations map[string]string
 }
 
-// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does not have.
+// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does
+// not have.
 var ErrNoAnnotation = errors.New("the PVC is missing an annotation")
 
 const (
@@ -30,22 +33,22 @@ const (
 	annotationClose     = "']"
 )
 
-// expandNamespace resolves the template of a namespace. For security it must not use the claim's name and annotations: users
-// could choose the Secret of another namespace.
-func expandNamespace(template string, n Names) (string, error) {
-	namespace, err := expand(template, n.namespaceToken)
+// expandNamespace resolves the template of a Secret's namespace. The template must not use the
+// claim's name or annotations, because users could then choose a Secret in another namespace.
+func expandNamespace(template string, names Names) (string, error) {
+	namespace, err := expand(template, names.namespaceToken)
 	if err != nil {
 		return "", err
 	}
 	if problems := validation.IsDNS1123Label(namespace); len(problems) > 0 {
-		return "", invalid(template, namespace, "namespace", problems)
+		return "", invalidValueError(template, namespace, "namespace", problems)
 	}
 	return namespace, nil
 }
 
 // expandName resolves the template of a Secret's name.
-func expandName(template string, n Names) (string, error) {
-	name, err := expand(template, n.nameToken)
+func expandName(template string, names Names) (string, error) {
+	name, err := expand(template, names.nameToken)
 	if unknown, ok := errors.AsType[*unknownTokensError](err); ok && unknown.onlyAnnotations() {
 		return "", fmt.Errorf("%w: %w", ErrNoAnnotation, err)
 	}
@@ -53,11 +56,12 @@ func expandName(template string, n Names) (string, error) {
 		return "", err
 	}
 	if problems := validation.IsDNS1123Subdomain(name); len(problems) > 0 {
-		return "", invalid(template, name, "secret name", problems)
+		return "", invalidValueError(template, name, "secret name", problems)
 	}
 	return name, nil
 }
 
+// namespaceToken returns the value of a token that is allowed in a Secret's namespace.
 func (n Names) namespaceToken(token string) (string, bool) {
 	switch token {
 	case tokenPVName:
@@ -68,6 +72,7 @@ func (n Names) namespaceToken(token string) (string, bool) {
 	return "", false
 }
 
+// nameToken returns the value of a token that is allowed in a Secret's name.
 func (n Names) nameToken(token string) (string, bool) {
 	if token == tokenClaimName {
 		return n.ClaimName, true
@@ -79,7 +84,7 @@ func (n Names) nameToken(token string) (string, bool) {
 	return n.namespaceToken(token)
 }
 
-// annotationKey returns the key in a token for an annotation of the claim.
+// annotationKey returns KEY if the token has the form pvc.annotations['KEY'].
 func annotationKey(token string) (string, bool) {
 	if key, ok := strings.CutPrefix(token, annotationOpen); ok {
 		return strings.CutSuffix(key, annotationClose)
@@ -102,11 +107,13 @@ func (e *unknownTokensError) onlyAnnotations() bool {
 	return !slices.ContainsFunc(e.tokens, func(token string) bool { _, ok := annotationKey(token); return !ok })
 }
 
-// expand replaces ${token} and $token with the result of lookup, which is not expanded again. The error lists all unknown tokens.
+// expand replaces ${token} and $token with the result of lookup, which is not expanded again. If
+// tokens are unknown, the error lists all of them.
 func expand(template string, lookup func(token string) (string, bool)) (string, error) {
 	if hasUnclosedToken(template) {
 		return "", fmt.Errorf("template %q has a ${ without a closing }", template)
 	}
+
 	var unknown []string
 	resolved := os.Expand(template, func(token string) string {
 		value, ok := lookup(token)
@@ -121,15 +128,16 @@ func expand(template string, lookup func(token string) (string, bool)) (string, 
 	return resolved, nil
 }
 
-// hasUnclosedToken reports whether the template contains a "${" without "}", which os.Expand would silently remove.
-// An empty "${}" is accepted and expands to nothing, because StorageClasses that contain it work with external-provisioner.
+// hasUnclosedToken reports whether the template contains a "${" without "}", which os.Expand would
+// silently remove. An empty "${}" is accepted and expands to nothing, because StorageClasses that
+// contain it work with external-provisioner.
 func hasUnclosedToken(template string) bool {
 	for i := 0; i < len(template)-1; i++ {
 		if template[i] != '$' {
 			continue
 		}
 		switch template[i+1] {
-		case '$': // os.Expand takes "$$" as a token
+		case '$': // os.Expand treats "$$" as one token.
 			i++
 		case '{':
 			length := strings.IndexByte(template[i+2:], '}')
@@ -142,9 +150,10 @@ func hasUnclosedToken(template string) bool {
 	return false
 }
 
-func invalid(template, resolved, what string, problems []string) error {
+func invalidValueError(template, resolved, what string, problems []string) error {
 	if resolved == template {
 		return fmt.Errorf("%q is not a valid %s: %s", template, what, strings.Join(problems, ", "))
 	}
-	return fmt.Errorf("template %q resolves to %q, which is not a valid %s: %s", template, resolved, what, strings.Join(problems, ", "))
+	return fmt.Errorf("template %q resolves to %q, which is not a valid %s: %s",
+		template, resolved, what, strings.Join(problems, ", "))
 }

@@ -11,18 +11,19 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// Content is the part of a CreateVolume request that depends on the source.
+// Content is the part of a CreateVolume request that depends on the claim's data source.
 type Content struct {
 	VolumeContentSource *csi.VolumeContentSource
-	// MinBytes is the required size of the volume: the request of the claim, or the size of the source if that is larger and
-	// GrowToSourceSize is set.
+	// MinBytes is the required size of the volume. It is the request of the claim, or the size of
+	// the source if that is larger and --grow-to-source-size is set.
 	MinBytes int64
 }
 
-// withSource adds the source to err.
-func withSource(r Reference, err error) error {
+// withSource wraps err with the kind, namespace and name of the data source.
+func withSource(ref Reference, err error) error {
 	// Troubleshooting guides and alerts look for this phrase of external-provisioner.
-	return fmt.Errorf("error getting handle for DataSource Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)", r.KindName, r.Name, err, r.Namespace)
+	return fmt.Errorf("error getting handle for DataSource Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)",
+		ref.KindName, ref.Name, err, ref.Namespace)
 }
 
 // RequestBytes returns the storage request of the claim in bytes, and whether there is one.
@@ -31,7 +32,8 @@ func RequestBytes(claim *corev1.PersistentVolumeClaim) (int64, bool) {
 	return inBytes(&size), ok
 }
 
-// inBytes returns a size in bytes, rounded up and at most MaxInt64. Quantity.Value returns 0 for larger sizes.
+// inBytes returns a size in bytes, rounded up. It caps the result at MaxInt64, because
+// Quantity.Value returns 0 for larger sizes.
 func inBytes(size *resource.Quantity) int64 {
 	if size.CmpInt64(math.MaxInt64) >= 0 {
 		return math.MaxInt64
@@ -39,12 +41,13 @@ func inBytes(size *resource.Quantity) int64 {
 	return size.Value()
 }
 
-// modeOf returns the volume mode; nil means Filesystem.
+// modeOf returns the volume mode, which defaults to Filesystem.
 func modeOf(mode *corev1.PersistentVolumeMode) corev1.PersistentVolumeMode {
 	return ptr.Deref(mode, corev1.PersistentVolumeFilesystem)
 }
 
-// readError returns why an object is missing; nil means that it does not exist.
+// readError explains why an object is missing. err is the error from reading it, or nil if the
+// object does not exist.
 func readError(err error) error {
 	if err == nil {
 		return errors.New("not found")

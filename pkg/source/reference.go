@@ -11,49 +11,58 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Kind is the kind of a data source.
+// Kind is the kind of object that a PersistentVolumeClaim names as its data source.
 type Kind int
 
 const (
-	// None means that the volume is empty.
+	// None means that the claim has no data source, so its volume starts empty.
 	None Kind = iota
-	// Snapshot is a VolumeSnapshot, which the driver restores.
+	// Snapshot means that the source is a VolumeSnapshot, which the driver restores.
 	Snapshot
-	// Claim is another claim, which the driver clones.
+	// Claim means that the source is another claim, which the driver clones.
 	Claim
-	// Populator is any other object. A volume populator provisions the claim.
+	// Populator means that the source is any other object, which a volume populator handles.
 	Populator
 )
 
-// Reference is the data source of a claim. The zero value means that there is none; otherwise Namespace and Name are
-// not empty.
+// Reference is the data source of a claim. The zero value means that there is none. Otherwise
+// Namespace and Name are not empty.
 type Reference struct {
 	Kind Kind
-	// Group and KindName are the API group and kind of the object; the group "" is the core group.
-	Group, KindName string
-	Namespace, Name string
+	// Group is the API group of the object. It is empty for the core group.
+	Group string
+	// KindName is the Kubernetes kind of the object, such as "VolumeSnapshot".
+	KindName  string
+	Namespace string
+	Name      string
 }
 
-// Of returns the data source of the claim: dataSource, else dataSourceRef. crossNamespace allows a namespace in the
-// latter (feature gate CrossNamespaceVolumeDataSource). If NeedsGrant returns true for the result, the caller must
-// check Granted before it uses the source, also for a Populator. The outcome of errors is Failed.
+// Of returns the data source of the claim, from spec.dataSource or else from spec.dataSourceRef.
+// The latter may have a namespace only if crossNamespace is set (the feature gate
+// CrossNamespaceVolumeDataSource). Errors are classified as outcome.Failed.
+//
+// If NeedsGrant returns true for the result, the caller must check Granted before it uses the
+// source, even for a Populator.
 func Of(claim *corev1.PersistentVolumeClaim, crossNamespace bool) (Reference, error) {
-	r := of(claim)
-	if r == (Reference{}) {
-		return r, nil
+	ref := of(claim)
+	if ref == (Reference{}) {
+		return ref, nil
 	}
+
 	if hasNamespace(claim) && !crossNamespace {
-		return Reference{}, failed("dataSourceRef namespace %q specified but the CrossNamespaceVolumeDataSource feature is disabled", r.Namespace)
+		return Reference{}, failed(
+			"dataSourceRef namespace %q specified but the CrossNamespaceVolumeDataSource feature is disabled",
+			ref.Namespace)
 	}
-	if r.Name == "" {
+	if ref.Name == "" {
 		return Reference{}, failed("the data source of PVC %s/%s has no name", claim.Namespace, claim.Name)
 	}
-	if r.KindName == wellknown.KindSnapshot && r.Group != wellknown.GroupSnapshot {
-		return Reference{},
-			failed("the claim's source does not belong to the right APIGroup: a VolumeSnapshot is expected in %q, got %q",
-				wellknown.GroupSnapshot, r.Group)
+	if ref.KindName == wellknown.KindSnapshot && ref.Group != wellknown.GroupSnapshot {
+		return Reference{}, failed(
+			"the claim's source does not belong to the right APIGroup: a VolumeSnapshot is expected in %q, got %q",
+			wellknown.GroupSnapshot, ref.Group)
 	}
-	return r, nil
+	return ref, nil
 }
 
 // NeedsGrant reports whether a claim in claimNamespace needs a ReferenceGrant to use the source.
@@ -61,12 +70,14 @@ func (r Reference) NeedsGrant(claimNamespace string) bool {
 	return r != (Reference{}) && r.Namespace != claimNamespace
 }
 
-// Key returns the index key of the claim's source: its SnapshotKey or ClaimKey, or "" if it is neither. It does not
-// depend on feature gates, grants or the state of the claim, so that an index has every claim that may use a source.
+// Key returns the key under which an informer indexes the claim by its data source. That is a
+// SnapshotKey, a ClaimKey, or "" for any other source. It does not depend on feature gates, grants
+// or the state of the claim, so that the index has every claim that may use a source.
 func Key(claim *corev1.PersistentVolumeClaim) string {
 	r := of(claim)
 	switch {
 	case r.Name == "":
+		// The claim has no source, or one without a name.
 	case r.Kind == Claim:
 		return ClaimKey(r.Namespace, r.Name)
 	case r.Kind == Snapshot, r.KindName == wellknown.KindSnapshot && r.Group == "":
@@ -85,42 +96,43 @@ func ClaimKey(namespace, name string) string {
 	return wellknown.KindClaim + "/" + namespace + "/" + name
 }
 
-// of returns the claim's source without validation. Its name may be empty.
+// of is like Of, but does not validate the data source, whose name may therefore be empty.
 func of(claim *corev1.PersistentVolumeClaim) Reference {
-	r := Reference{Namespace: claim.Namespace}
+	result := Reference{Namespace: claim.Namespace}
 	var group *string
-	source := claim.Spec.DataSource
-	ref := claim.Spec.DataSourceRef
+	dataSource := claim.Spec.DataSource
+	dataSourceRef := claim.Spec.DataSourceRef
 	switch {
-	case source != nil:
-		group = source.APIGroup
-		r.KindName = source.Kind
-		r.Name = source.Name
-	case ref != nil:
-		group = ref.APIGroup
-		r.KindName = ref.Kind
-		r.Name = ref.Name
+	case dataSource != nil:
+		group = dataSource.APIGroup
+		result.KindName = dataSource.Kind
+		result.Name = dataSource.Name
+	case dataSourceRef != nil:
+		group = dataSourceRef.APIGroup
+		result.KindName = dataSourceRef.Kind
+		result.Name = dataSourceRef.Name
 		if hasNamespace(claim) {
-			r.Namespace = *ref.Namespace
+			result.Namespace = *dataSourceRef.Namespace
 		}
 	default:
 		return Reference{}
 	}
 	if group != nil {
-		r.Group = *group
+		result.Group = *group
 	}
+
 	switch {
-	case r.KindName == wellknown.KindSnapshot && r.Group == wellknown.GroupSnapshot:
-		r.Kind = Snapshot
-	case r.KindName == wellknown.KindClaim && r.Group == "":
-		r.Kind = Claim
+	case result.KindName == wellknown.KindSnapshot && result.Group == wellknown.GroupSnapshot:
+		result.Kind = Snapshot
+	case result.KindName == wellknown.KindClaim && result.Group == "":
+		result.Kind = Claim
 	default:
-		r.Kind = Populator
+		result.Kind = Populator
 	}
-	return r
+	return result
 }
 
-// hasNamespace reports whether the claim's source has a namespace that is not empty.
+// hasNamespace reports whether the claim's source comes from a dataSourceRef that sets a namespace.
 func hasNamespace(claim *corev1.PersistentVolumeClaim) bool {
 	ref := claim.Spec.DataSourceRef
 	return claim.Spec.DataSource == nil && ref != nil && ref.Namespace != nil && *ref.Namespace != ""
@@ -130,18 +142,18 @@ func failed(format string, args ...any) error {
 	return outcome.With(outcome.Failed, fmt.Errorf(format, args...))
 }
 
-// Granted reports whether one of grants allows claims in claimNamespace to use the source: it is in the namespace of
-// the source, one entry of From matches the claims, and one entry of To matches the source. It must not be called if
-// the grants could not be read.
-func Granted(r Reference, claimNamespace string, grants []*gatewayv1beta1.ReferenceGrant) bool {
+// Granted reports whether one of the grants allows claims in claimNamespace to use the source. Such
+// a grant is in the namespace of the source, has a From entry that matches the claims, and has a To
+// entry that matches the source. Granted must not be called if the grants could not be read.
+func Granted(ref Reference, claimNamespace string, grants []*gatewayv1beta1.ReferenceGrant) bool {
 	return slices.ContainsFunc(grants, func(grant *gatewayv1beta1.ReferenceGrant) bool {
-		return grant.Namespace == r.Namespace &&
+		return grant.Namespace == ref.Namespace &&
 			slices.ContainsFunc(grant.Spec.From, func(from gatewayv1beta1.ReferenceGrantFrom) bool {
 				return from.Group == "" && from.Kind == wellknown.KindClaim && string(from.Namespace) == claimNamespace
 			}) &&
 			slices.ContainsFunc(grant.Spec.To, func(to gatewayv1beta1.ReferenceGrantTo) bool {
-				return string(to.Group) == r.Group && string(to.Kind) == r.KindName &&
-					(to.Name == nil || *to.Name == "" || string(*to.Name) == r.Name)
+				return string(to.Group) == ref.Group && string(to.Kind) == ref.KindName &&
+					(to.Name == nil || *to.Name == "" || string(*to.Name) == ref.Name)
 			})
 	})
 }

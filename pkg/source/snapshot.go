@@ -15,121 +15,141 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ErrSnapshotsNotServed is the ReadErr if the CRDs of snapshots are not installed.
+// ErrSnapshotsNotServed means that a VolumeSnapshot cannot be read because the snapshot CRDs are
+// not installed.
 var ErrSnapshotsNotServed = errors.New("the API server does not serve VolumeSnapshot (snapshot.storage.k8s.io/v1)")
 
-// SnapshotFacts has the objects and settings that a restore depends on. They are read-only.
+// SnapshotFacts has the objects and settings that determine whether a claim can be restored from a
+// VolumeSnapshot. The objects are read-only.
 type SnapshotFacts struct {
-	// Claim is the new claim. Required.
+	// Claim is the new claim. It is required.
 	Claim *corev1.PersistentVolumeClaim
-	// Source is the result of Of for the claim.
+	// Source is the data source of Claim, as Of returns it.
 	Source Reference
 	// ClassName is the name of the claim's class, for error messages.
 	ClassName string
-	// DriverName is the required driver of the content: the provisioner of the class, or the CSI driver that replaces it.
+	// DriverName is the driver that Content must belong to: the provisioner of the claim's class,
+	// or the CSI driver that replaces it.
 	DriverName string
-	// Snapshot is the source, Content the object that it is bound to; nil if it does not exist or could not be read.
+	// Snapshot is the source. It is nil if it does not exist or could not be read.
 	Snapshot *snapv1.VolumeSnapshot
-	Content  *snapv1.VolumeSnapshotContent
-	// ReadErr is why the first of them that is nil could not be read; nil if it does not exist.
+	// Content is the object that Snapshot is bound to. It is nil in the same cases.
+	Content *snapv1.VolumeSnapshotContent
+	// ReadErr is the error from reading Snapshot or, if that is set, Content. It is nil if the
+	// object does not exist.
 	ReadErr error
-	// PreventModeConversion forbids to change the volume mode without permission (--prevent-volume-mode-conversion).
+	// PreventModeConversion forbids a change of the volume mode, unless an annotation on Content
+	// allows it (--prevent-volume-mode-conversion).
 	PreventModeConversion bool
-	// GrowToSourceSize raises a request that is less than the size of the snapshot to that size (--grow-to-source-size).
+	// GrowToSourceSize raises a request that is smaller than the snapshot to the size of the
+	// snapshot (--grow-to-source-size).
 	GrowToSourceSize bool
 }
 
-// CheckSnapshot returns the content source for a restore, or an error if the restore is not possible now. The error has no outcome, and a later
-// call may succeed.
-func CheckSnapshot(f SnapshotFacts) (Content, error) {
-	if err := checkSnapshot(f); err != nil {
-		return Content{}, withSource(f.Source, err)
+// CheckSnapshot returns the content source for a restore, or an error if the restore is not
+// possible now. A later call may succeed. The error is not classified with an outcome.Outcome.
+func CheckSnapshot(facts SnapshotFacts) (Content, error) {
+	if err := checkSnapshot(facts); err != nil {
+		return Content{}, withSource(facts.Source, err)
 	}
-	minBytes, _ := RequestBytes(f.Claim)
-	if size := f.Snapshot.Status.RestoreSize; f.GrowToSourceSize && size != nil {
+
+	minBytes, _ := RequestBytes(facts.Claim)
+	if size := facts.Snapshot.Status.RestoreSize; facts.GrowToSourceSize && size != nil {
 		minBytes = max(minBytes, inBytes(size))
 	}
 	return Content{
 		VolumeContentSource: &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{
-			Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: *f.Content.Status.SnapshotHandle},
+			Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: *facts.Content.Status.SnapshotHandle},
 		}},
 		MinBytes: minBytes,
 	}, nil
 }
 
-// checkSnapshot returns an error if the restore is not possible. Users know the order of the errors, and each case relies on those before it.
-func checkSnapshot(f SnapshotFacts) error {
-	snapshot := f.Snapshot
+// checkSnapshot returns an error if the restore is not possible. The order of the checks matters:
+// users are familiar with it, and each check relies on those before it.
+func checkSnapshot(facts SnapshotFacts) error {
+	snapshot := facts.Snapshot
 	switch {
 	case snapshot == nil:
-		return fmt.Errorf("get snapshot %s/%s: %w", f.Source.Namespace, f.Source.Name, readError(f.ReadErr))
-	case snapshot.DeletionTimestamp != nil && !outlastsRestore(f):
+		return fmt.Errorf("get snapshot %s/%s: %w", facts.Source.Namespace, facts.Source.Name, readError(facts.ReadErr))
+	case snapshot.DeletionTimestamp != nil && !outlastsRestore(facts):
 		return fmt.Errorf("snapshot %s is currently being deleted", snapshot.Name)
 	case snapshot.Status == nil || snapshot.Status.BoundVolumeSnapshotContentName == nil:
 		return fmt.Errorf("snapshot %s not bound", snapshot.Name)
-	case f.Content == nil:
-		return fmt.Errorf("get snapshotcontent %s of snapshot %s: %w", *snapshot.Status.BoundVolumeSnapshotContentName, snapshot.Name, readError(f.ReadErr))
+	case facts.Content == nil:
+		return fmt.Errorf("get snapshotcontent %s of snapshot %s: %w",
+			*snapshot.Status.BoundVolumeSnapshotContentName, snapshot.Name, readError(facts.ReadErr))
 	}
-	if err := checkContent(f); err != nil {
+
+	if err := checkContent(facts); err != nil {
 		return err
 	}
+
 	if size := snapshot.Status.RestoreSize; size != nil {
-		switch requested, ok := RequestBytes(f.Claim); {
+		switch requested, ok := RequestBytes(facts.Claim); {
 		case !ok:
-			return fmt.Errorf("PVC %s/%s requests no capacity", f.Claim.Namespace, f.Claim.Name)
-		case !f.GrowToSourceSize && requested < inBytes(size):
+			return fmt.Errorf("PVC %s/%s requests no capacity", facts.Claim.Namespace, facts.Claim.Name)
+		case !facts.GrowToSourceSize && requested < inBytes(size):
 			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s: %s",
 				requested, inBytes(size), snapshot.Name, hint.RecreateWith(inBytes(size)))
 		}
 	}
-	return checkMode(f)
+
+	return checkMode(facts)
 }
 
 // outlastsRestore reports whether a snapshot that is being deleted may still be restored.
-func outlastsRestore(f SnapshotFacts) bool {
-	// With the finalizer it is the source of a restore that has begun and may finish.
-	protected := slices.Contains(f.Snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
-	// The snapshot controller keeps the data for such a claim. If the claim were refused, each would wait for the other.
-	awaited := f.Claim.Namespace == f.Snapshot.Namespace && Pending(f.Claim)
+func outlastsRestore(facts SnapshotFacts) bool {
+	// The finalizer shows that a restore from this snapshot has begun, and that restore may finish.
+	protected := slices.Contains(facts.Snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
+	// The snapshot controller keeps the data for a Pending claim in the snapshot's namespace. If
+	// that claim were refused, the claim and the snapshot would wait for each other.
+	awaited := facts.Claim.Namespace == facts.Snapshot.Namespace && Pending(facts.Claim)
 	if !protected && !awaited {
 		return false
 	}
-	if f.Content == nil {
-		return f.ReadErr != nil // a later check reports that error
+
+	if facts.Content == nil {
+		// If the content could not be read, let a later check report that error.
+		return facts.ReadErr != nil
 	}
-	// The content's annotation volumesnapshot-being-deleted does not count: the snapshot controller also sets it while
-	// it keeps the data for a Pending claim.
-	return f.Content.DeletionTimestamp == nil
+	// The content's volumesnapshot-being-deleted annotation does not count, because the snapshot
+	// controller also sets it while it keeps the data for a Pending claim.
+	return facts.Content.DeletionTimestamp == nil
 }
 
 // checkContent returns an error if the content of the snapshot cannot be restored.
-func checkContent(f SnapshotFacts) error {
-	snapshot := f.Snapshot
-	content := f.Content
-	ref := f.Content.Spec.VolumeSnapshotRef
+func checkContent(facts SnapshotFacts) error {
+	snapshot := facts.Snapshot
+	content := facts.Content
+	ref := facts.Content.Spec.VolumeSnapshotRef
 	switch {
 	case ref.UID != snapshot.UID || ref.Namespace != snapshot.Namespace || ref.Name != snapshot.Name:
-		return fmt.Errorf("snapshotcontent %s for snapshot %s is bound to a different snapshot", content.Name, snapshot.Name)
-	case content.Spec.Driver != f.DriverName:
+		return fmt.Errorf("snapshotcontent %s for snapshot %s is bound to a different snapshot",
+			content.Name, snapshot.Name)
+	case content.Spec.Driver != facts.DriverName:
 		return fmt.Errorf("snapshotcontent %s for snapshot %s is not handled by CSI driver %q of StorageClass %s but by %q",
-			content.Name, snapshot.Name, f.DriverName, f.ClassName, content.Spec.Driver)
+			content.Name, snapshot.Name, facts.DriverName, facts.ClassName, content.Spec.Driver)
 	case !ptr.Deref(snapshot.Status.ReadyToUse, false):
 		return fmt.Errorf("snapshot %s is not Ready", snapshot.Name)
 	case content.Status == nil || ptr.Deref(content.Status.SnapshotHandle, "") == "":
-		return fmt.Errorf("snapshot handle of snapshot %s is not available in snapshotcontent %s", snapshot.Name, content.Name)
+		return fmt.Errorf("snapshot handle of snapshot %s is not available in snapshotcontent %s",
+			snapshot.Name, content.Name)
 	}
 	return nil
 }
 
-// checkMode returns an error if the claim changes the volume mode without permission. Otherwise a user could write a block device and have the
-// kernel mount it as a file system.
-func checkMode(f SnapshotFacts) error {
-	from := f.Content.Spec.SourceVolumeMode
-	to := f.Claim.Spec.VolumeMode
-	if !f.PreventModeConversion || from == nil || to == nil || *from == *to {
+// checkMode returns an error if the claim changes the volume mode without permission. Without this
+// check, a user could write arbitrary data to a block device, and have the kernel mount it as a
+// file system.
+func checkMode(facts SnapshotFacts) error {
+	from := facts.Content.Spec.SourceVolumeMode
+	to := facts.Claim.Spec.VolumeMode
+	if !facts.PreventModeConversion || from == nil || to == nil || *from == *to {
 		return nil
 	}
-	value, found := f.Content.Annotations[wellknown.AnnAllowVolumeModeChange]
+
+	value, found := facts.Content.Annotations[wellknown.AnnAllowVolumeModeChange]
 	allowed, err := strconv.ParseBool(value)
 	var why error
 	switch {
@@ -142,7 +162,9 @@ func checkMode(f SnapshotFacts) error {
 	default:
 		return nil
 	}
+
 	// End-to-end tests of drivers match the text up to "do so" in events.
-	return fmt.Errorf("requested volume %s/%s modifies the mode of the source volume but does not have permission to do so: on snapshotcontent %s the %s %w",
-		f.Claim.Namespace, f.Claim.Name, f.Content.Name, wellknown.AnnAllowVolumeModeChange, why)
+	return fmt.Errorf(
+		"requested volume %s/%s modifies the mode of the source volume but does not have permission to do so: on snapshotcontent %s the %s %w",
+		facts.Claim.Namespace, facts.Claim.Name, facts.Content.Name, wellknown.AnnAllowVolumeModeChange, why)
 }
