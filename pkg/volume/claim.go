@@ -13,14 +13,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ClassName returns the name of the claim's StorageClass, empty for none. The beta annotation has precedence over the
-// field, even if its value is empty.
+// ClassName returns the name of the claim's StorageClass, or "" if it has none. The beta annotation
+// takes precedence over spec.storageClassName, even if its value is empty.
 func ClassName(claim *corev1.PersistentVolumeClaim) string {
 	return storagehelpers.GetPersistentVolumeClaimClass(claim)
 }
 
-// SelectedNode returns the node that the scheduler has selected for the claim, empty for none. The alpha annotation is
-// only used if the other one does not exist.
+// SelectedNode returns the node that the scheduler has selected for the claim, or "" if there is
+// none. It falls back to the alpha annotation if the current one is absent.
 func SelectedNode(claim *corev1.PersistentVolumeClaim) string {
 	if name, ok := claim.Annotations[wellknown.AnnSelectedNode]; ok {
 		return name
@@ -28,8 +28,8 @@ func SelectedNode(claim *corev1.PersistentVolumeClaim) string {
 	return claim.Annotations[wellknown.AnnAlphaSelectedNode]
 }
 
-// Provisioner returns the name of the claim's provisioner, empty if kube-controller-manager has not set it. The beta
-// annotation is only used if the other one does not exist.
+// Provisioner returns the name of the claim's provisioner, or "" if kube-controller-manager has not
+// set it. It falls back to the beta annotation if the current one is absent.
 func Provisioner(claim *corev1.PersistentVolumeClaim) string {
 	if name, ok := claim.Annotations[wellknown.AnnStorageProvisioner]; ok {
 		return name
@@ -37,8 +37,9 @@ func Provisioner(claim *corev1.PersistentVolumeClaim) string {
 	return claim.Annotations[wellknown.AnnBetaStorageProvisioner]
 }
 
-// OwnedClaim reports whether the driver provisions the claim. Its provisioner is the driver, or the in-tree plugin that
-// the driver replaces (empty for none) if the claim was migrated to the driver.
+// OwnedClaim reports whether the driver provisions the claim. That is the case if the claim's
+// provisioner is the driver, or if it is inTree and the claim was migrated to the driver. inTree is
+// the in-tree plugin that the driver replaces, or "" if there is none.
 func OwnedClaim(claim *corev1.PersistentVolumeClaim, driver, inTree string) bool {
 	switch provisioner := Provisioner(claim); provisioner {
 	case "":
@@ -55,9 +56,9 @@ func IsBlock(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.VolumeMode != nil && *claim.Spec.VolumeMode == corev1.PersistentVolumeBlock
 }
 
-// Capabilities returns one volume capability for each access mode of the claim, in the same order. fsType may be empty.
-// singleNodeMultiWriter reports that the driver has the controller capability SINGLE_NODE_MULTI_WRITER. The outcome of
-// an error is Failed.
+// Capabilities returns one volume capability for each access mode of the claim, in the same order.
+// fsType may be empty. singleNodeMultiWriter says whether the driver has the controller capability
+// SINGLE_NODE_MULTI_WRITER. Errors are classified as outcome.Failed.
 func Capabilities(
 	claim *corev1.PersistentVolumeClaim, fsType string, mountOptions []string, singleNodeMultiWriter bool,
 ) ([]*csi.VolumeCapability, error) {
@@ -67,15 +68,16 @@ func Capabilities(
 		if err != nil {
 			return nil, outcome.With(outcome.Failed, fmt.Errorf("unsupported access mode %q: %w", accessMode, err))
 		}
-		c := &csi.VolumeCapability{AccessMode: &csi.VolumeCapability_AccessMode{Mode: mode}}
+
+		capability := &csi.VolumeCapability{AccessMode: &csi.VolumeCapability_AccessMode{Mode: mode}}
 		if IsBlock(claim) {
-			c.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
+			capability.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}
 		} else {
-			c.AccessType = &csi.VolumeCapability_Mount{
+			capability.AccessType = &csi.VolumeCapability_Mount{
 				Mount: &csi.VolumeCapability_MountVolume{FsType: fsType, MountFlags: slices.Clone(mountOptions)},
 			}
 		}
-		capabilities = append(capabilities, c)
+		capabilities = append(capabilities, capability)
 	}
 	return capabilities, nil
 }

@@ -12,9 +12,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Owned reports whether the driver deletes the PersistentVolume: it was provisioned by the driver or by the in-tree plugin that the driver
-// replaces (empty for none), or it has no annotation of its provisioner and the CSI source of the driver. A PersistentVolume with the CSI
-// source of another driver is never owned.
+// Owned reports whether the driver is responsible for deleting the PersistentVolume. inTree is the
+// in-tree plugin that the driver replaces, or "" if there is none.
+//
+// A PersistentVolume is owned if it was provisioned by or migrated to the driver or that plugin, or
+// if it has the driver's CSI source and no provisioned-by annotation. One with the CSI source of
+// another driver is never owned.
 func Owned(pv *corev1.PersistentVolume, driver, inTree string) bool {
 	matches := func(name string) bool { return name != "" && (name == driver || name == inTree) }
 	if pv.Spec.CSI != nil && !matches(pv.Spec.CSI.Driver) {
@@ -24,15 +27,16 @@ func Owned(pv *corev1.PersistentVolume, driver, inTree string) bool {
 	return (!ok && pv.Spec.CSI != nil) || matches(provisioner) || matches(pv.Annotations[wellknown.AnnMigratedTo])
 }
 
-// FinalizerChange is a change of wellknown.FinalizerPV on a PersistentVolume.
+// FinalizerChange says what to do with wellknown.FinalizerPV, the finalizer that keeps a
+// PersistentVolume until the driver has deleted its volume.
 type FinalizerChange int
 
 const (
-	// KeepFinalizer means no change, whether the finalizer exists or not.
+	// KeepFinalizer means that nothing changes, whether the finalizer is present or not.
 	KeepFinalizer FinalizerChange = iota
-	// AddFinalizer keeps the PersistentVolume until its volume is deleted.
+	// AddFinalizer means that the PersistentVolume must stay until its volume is deleted.
 	AddFinalizer
-	// RemoveFinalizer is for a PersistentVolume whose volume is not deleted.
+	// RemoveFinalizer means that the volume won't be deleted, so the PersistentVolume need not wait.
 	RemoveFinalizer
 )
 
@@ -49,7 +53,8 @@ func (c FinalizerChange) String() string {
 	return "invalid"
 }
 
-// NeededFinalizerChange returns the change of wellknown.FinalizerPV that a PersistentVolume of the driver needs.
+// NeededFinalizerChange returns the change of wellknown.FinalizerPV that a PersistentVolume of the
+// driver needs.
 //
 //	reclaim policy  phase               terminating  finalizer  change
 //	Delete          Bound               no           absent     Add
@@ -57,8 +62,9 @@ func (c FinalizerChange) String() string {
 //	Delete          any other           any          any        Keep
 //	other           any                 any          present    Remove
 //
-// A terminating PersistentVolume that was never bound does not become Released, so its finalizer would never be removed. If its claimRef has
-// a UID, the volume was provisioned for that claim: it becomes Released when the claim is deleted.
+// A terminating PersistentVolume that was never bound does not become Released, so its finalizer
+// would never be removed. The exception is one whose claimRef has a UID. It was provisioned for that
+// claim, and becomes Released when the claim is deleted.
 func NeededFinalizerChange(pv *corev1.PersistentVolume) FinalizerChange {
 	present := hasFinalizer(pv)
 	terminating := pv.DeletionTimestamp != nil
@@ -74,12 +80,14 @@ func NeededFinalizerChange(pv *corev1.PersistentVolume) FinalizerChange {
 
 // DeletionCheck is a condition for the deletion of the volume of a PersistentVolume.
 type DeletionCheck struct {
-	// Type identifies the condition, in CamelCase. It is API.
+	// Type identifies the condition, in CamelCase. It appears in the JSON output of the explain
+	// command, so it must not change.
 	Type string
-	// Name is the condition as text.
-	Name   string
+	// Name describes the condition in words.
+	Name string
+	// Passes reports whether the condition holds.
 	Passes func(pv *corev1.PersistentVolume) bool
-	// Cause returns why the check fails. It must only be called if it does.
+	// Cause returns why the check fails. It must be called only if Passes returns false.
 	Cause func(pv *corev1.PersistentVolume) string
 }
 
@@ -98,11 +106,13 @@ var deletionChecks = []DeletionCheck{
 		Type: "PhaseReleased",
 		Name: "its phase is Released, or Failed while it is being deleted",
 		Passes: func(pv *corev1.PersistentVolume) bool {
-			return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed && pv.DeletionTimestamp != nil
+			return pv.Status.Phase == corev1.VolumeReleased ||
+				pv.Status.Phase == corev1.VolumeFailed && pv.DeletionTimestamp != nil
 		},
 		Cause: func(pv *corev1.PersistentVolume) string {
 			if ref := pv.Spec.ClaimRef; ref != nil && pv.Status.Phase == corev1.VolumeBound {
-				return fmt.Sprintf("its phase is Bound: it will be released when PVC %s/%s is deleted", ref.Namespace, ref.Name)
+				return fmt.Sprintf("its phase is Bound: it will be released when PVC %s/%s is deleted",
+					ref.Namespace, ref.Name)
 			}
 			return fmt.Sprintf("its phase is %q", pv.Status.Phase)
 		},
@@ -114,7 +124,8 @@ var deletionChecks = []DeletionCheck{
 			return pv.DeletionTimestamp == nil || hasFinalizer(pv)
 		},
 		Cause: func(*corev1.PersistentVolume) string {
-			return "it is being deleted without the finalizer " + wellknown.FinalizerPV + ": its volume has already been deleted, or is being kept"
+			return "it is being deleted without the finalizer " + wellknown.FinalizerPV +
+				": its volume has already been deleted, or is being kept"
 		},
 	},
 	{
@@ -132,14 +143,18 @@ var deletionChecks = []DeletionCheck{
 // DeletionChecks returns the checks of ShouldDelete in their order. The slice must not be changed.
 func DeletionChecks() []DeletionCheck { return deletionChecks }
 
-// ShouldDelete reports whether the volume of a PersistentVolume of the driver must be deleted now: all DeletionChecks pass.
+// ShouldDelete reports whether a PersistentVolume of the driver asks for the deletion of its
+// volume, which means that all DeletionChecks pass. Other objects, or a delete delay, can still
+// hold up the deletion.
 func ShouldDelete(pv *corev1.PersistentVolume) bool {
 	return !slices.ContainsFunc(deletionChecks, func(c DeletionCheck) bool { return !c.Passes(pv) })
 }
 
-// DeletedWithoutVolume reports whether a PersistentVolume of the driver is being deleted without its volume.
+// DeletedWithoutVolume reports whether a PersistentVolume of the driver is being deleted without
+// waiting for its volume, because it lacks the finalizer or its reclaim policy is not Delete.
 func DeletedWithoutVolume(pv *corev1.PersistentVolume) bool {
-	return pv.DeletionTimestamp != nil && (!hasFinalizer(pv) || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete)
+	return pv.DeletionTimestamp != nil &&
+		(!hasFinalizer(pv) || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete)
 }
 
 func neverBound(pv *corev1.PersistentVolume) bool {
@@ -151,7 +166,8 @@ func hasFinalizer(pv *corev1.PersistentVolume) bool {
 	return slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
-// DeletionClass returns the name of the StorageClass that DeletionSecret needs, empty if it needs none.
+// DeletionClass returns the name of the StorageClass that DeletionSecret needs, or "" if it needs
+// none.
 func DeletionClass(pv *corev1.PersistentVolume) string {
 	if _, recorded := recordedSecret(pv); recorded {
 		return ""
@@ -159,15 +175,22 @@ func DeletionClass(pv *corev1.PersistentVolume) string {
 	return storagehelpers.GetPersistentVolumeClass(pv)
 }
 
-// DeletionSecret returns the secret for DeleteVolume, nil for none. It is recorded in annotations of the PersistentVolume, or else named by the
-// StorageClass. class is the one that DeletionClass names, translated to CSI, and claim the claim in claimRef; both are nil if they do not exist.
+// DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The Secret is
+// recorded in annotations of the PersistentVolume, or else named by the StorageClass. class is the
+// one that DeletionClass names, translated to CSI, and claim is the one in claimRef. Each is nil if
+// it does not exist.
 //
-// If the secret cannot be determined because an object does not exist, ref is nil and note is the reason. An error means that the parameters
-// of the class cannot be resolved. It has no outcome. secret.ErrNoAnnotation is permanent if the claim does not exist.
-func DeletionSecret(pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim) (ref *corev1.SecretReference, note string, err error) {
+// If the Secret cannot be determined because the class or the claimRef is missing, ref is nil and
+// note gives the reason. An error means that the parameters of the class cannot be resolved. It is
+// not classified with an outcome.Outcome. secret.ErrNoAnnotation is permanent if the claim does not
+// exist.
+func DeletionSecret(
+	pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim,
+) (ref *corev1.SecretReference, note string, err error) {
 	if recorded, ok := recordedSecret(pv); ok {
 		return recorded, "", nil
 	}
+
 	claimRef := pv.Spec.ClaimRef
 	switch {
 	case DeletionClass(pv) == "":
@@ -177,6 +200,7 @@ func DeletionSecret(pv *corev1.PersistentVolume, class *storagev1.StorageClass, 
 	case claimRef == nil:
 		return nil, "the volume has no PVC from which to resolve the Secret; deleting without a Secret", nil
 	}
+
 	names := secret.Names{PVName: pv.Name, ClaimName: claimRef.Name, ClaimNamespace: claimRef.Namespace}
 	if claim != nil && claim.UID == claimRef.UID {
 		names.ClaimAnnotations = claim.Annotations
@@ -185,7 +209,8 @@ func DeletionSecret(pv *corev1.PersistentVolume, class *storagev1.StorageClass, 
 	return ref, "", err
 }
 
-// recordedSecret returns the secret in the annotations, and whether both annotations exist. The secret is nil if one of them is empty.
+// recordedSecret returns the Secret that the annotations of pv name, and whether both annotations
+// exist. The Secret is nil if either annotation is empty.
 func recordedSecret(pv *corev1.PersistentVolume) (*corev1.SecretReference, bool) {
 	name, hasName := pv.Annotations[wellknown.AnnDeletionSecretName]
 	namespace, hasNamespace := pv.Annotations[wellknown.AnnDeletionSecretNamespace]

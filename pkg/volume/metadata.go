@@ -13,22 +13,26 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ClaimKeys selects annotations and labels of claims. The zero value selects none.
+// ClaimKeys selects the annotations and labels of a PersistentVolumeClaim that are passed to the
+// driver or copied to the PersistentVolume. The zero value selects none.
 type ClaimKeys struct {
-	Annotations, Labels Keys
+	Annotations Keys
+	Labels      Keys
 }
 
 const (
-	// maxParameterBytes bounds the parameters from annotations and labels. It is the limit of the CSI specification for a
-	// map.
+	// maxParameterBytes limits the total size of the parameters that come from annotations and
+	// labels. It is the CSI specification's limit for a map.
 	maxParameterBytes = 4 << 10
-	// maxCopiedBytes bounds the annotations that are copied to a PersistentVolume. The API server allows 256 KiB for all
-	// annotations, and would refuse the PersistentVolume only after its volume was created.
+	// maxCopiedBytes bounds the annotations that are copied to a PersistentVolume. The API server
+	// allows 256 KiB for all annotations, and would refuse the PersistentVolume only after its
+	// volume was created.
 	maxCopiedBytes = 192 << 10
 )
 
-// AddClaimMetadata adds the selected annotations and labels of the claim to parameters. It returns an error with the
-// outcome Failed if they are too large.
+// AddClaimMetadata adds the selected annotations and labels of the claim to the parameters of a
+// CreateVolume request. If they are too large, it returns an error that is classified as
+// outcome.Failed.
 func AddClaimMetadata(parameters map[string]string, claim *corev1.PersistentVolumeClaim, keys ClaimKeys) error {
 	size := 0
 	add := func(prefix string, selected Keys, from map[string]string) {
@@ -41,6 +45,7 @@ func AddClaimMetadata(parameters map[string]string, claim *corev1.PersistentVolu
 	}
 	add(wellknown.ParamClaimAnnotationPrefix, keys.Annotations, claim.Annotations)
 	add(wellknown.ParamClaimLabelPrefix, keys.Labels, claim.Labels)
+
 	if size > maxParameterBytes {
 		return outcome.With(outcome.Failed, fmt.Errorf(
 			"the PVC annotations and labels to pass to the driver total %d bytes, but the limit is %d: shorten them, or select fewer with --create-metadata-annotations and --create-metadata-labels",
@@ -49,8 +54,9 @@ func AddClaimMetadata(parameters map[string]string, claim *corev1.PersistentVolu
 	return nil
 }
 
-// CopiedToPV returns copies of the selected labels and annotations of the claim without those that NeverCopiedToPV
-// excludes; nil for none. It returns an error with the outcome Failed if the annotations are too large.
+// CopiedToPV returns copies of the selected labels and annotations of the claim, except those that
+// NeverCopiedToPV excludes. A map that would be empty is nil. If the annotations are too large, it
+// returns an error that is classified as outcome.Failed.
 func CopiedToPV(
 	claim *corev1.PersistentVolumeClaim, keys ClaimKeys,
 ) (labels, annotations map[string]string, err error) {
@@ -78,13 +84,15 @@ func copySelected(selected Keys, from map[string]string) (copied map[string]stri
 	return copied, sizeBytes
 }
 
-// NeverSentToDriver reports whether an annotation of a claim is never sent to the driver. The excluded one was set by
-// pre-releases. It is removed during provisioning, and the request must not change.
+// NeverSentToDriver reports whether an annotation of a claim is withheld from the driver even if it
+// is selected. That applies to one obsolete annotation, which pre-releases set. The sidecar removes
+// it during provisioning, and the request must not change between retries.
 func NeverSentToDriver(key string) bool { return key == wellknown.AnnProvisioningInProgress }
 
-// NeverCopiedToPV reports whether a label or annotation is never copied from a claim to its PersistentVolume: those
-// with a prefix of Kubernetes could change the deletion secret, mount options, group or topology of the volume. The
-// descriptive app.kubernetes.io is allowed.
+// NeverCopiedToPV reports whether a label or annotation is never copied from a claim to its
+// PersistentVolume. That applies to keys with a Kubernetes prefix, which could change the deletion
+// Secret, mount options, group or topology of the volume. The prefix app.kubernetes.io is only
+// descriptive, and is allowed.
 func NeverCopiedToPV(key string) bool {
 	domain, _, hasPrefix := strings.Cut(strings.ToLower(key), "/")
 	if !hasPrefix || domain == "app.kubernetes.io" {
@@ -93,12 +101,13 @@ func NeverCopiedToPV(key string) bool {
 	return strings.HasSuffix("."+domain, ".kubernetes.io") || strings.HasSuffix("."+domain, ".k8s.io")
 }
 
-// Keys are patterns for the keys of labels or annotations. A pattern is a key, or a prefix for all its keys as in
-// "example.com/*". ParseKeys validates them. Nil matches nothing.
+// Keys are patterns for the keys of labels or annotations. A pattern is either a whole key, or has
+// the form "example.com/*" and matches all keys with that prefix. ParseKeys validates patterns. A
+// nil Keys matches nothing.
 type Keys []string
 
-// ParseKeys returns the patterns sorted and without duplicates, nil for none. The error joins those of all invalid
-// patterns.
+// ParseKeys validates the patterns, and returns them sorted and without duplicates. It returns nil
+// for nil. The error lists all invalid patterns.
 func ParseKeys(patterns []string) (Keys, error) {
 	var errs []error
 	for _, pattern := range patterns {
@@ -122,7 +131,8 @@ func checkPattern(pattern string) error {
 	}
 	// The prefix of an annotation may have upper-case letters.
 	if problems := validation.IsQualifiedName(strings.ToLower(key)); len(problems) > 0 {
-		return fmt.Errorf("%q is neither a key nor a prefix such as example.com/*: %s", pattern, strings.Join(problems, "; "))
+		return fmt.Errorf("%q is neither a key nor a prefix such as example.com/*: %s",
+			pattern, strings.Join(problems, "; "))
 	}
 	return nil
 }

@@ -12,11 +12,14 @@ import (
 )
 
 const (
-	uidLength = 36 // of a UID with its dashes
-	uidDigits = 32 // without them
+	// uidLength is the length of a Kubernetes UID, including its dashes.
+	uidLength = 36
+	// uidDigits is the number of hexadecimal digits in a UID.
+	uidDigits = 32
 )
 
-// CheckNaming returns an error if the values of --volume-name-prefix and --volume-name-uuid-length give invalid names of PersistentVolumes.
+// CheckNaming returns an error if the values of --volume-name-prefix and --volume-name-uuid-length
+// would produce invalid PersistentVolume names.
 func CheckNaming(prefix string, uuidLength int) error {
 	if prefix == "" {
 		return errors.New("--volume-name-prefix must not be empty")
@@ -24,19 +27,24 @@ func CheckNaming(prefix string, uuidLength int) error {
 	if uuidLength == 0 || uuidLength < -1 {
 		return fmt.Errorf("--volume-name-uuid-length must be -1 or 1 to 32, but is %d", uuidLength)
 	}
+
 	length := min(uuidLength, uidDigits)
 	if uuidLength == -1 {
 		length = uidLength
 	}
 	if problems := validation.IsDNS1123Subdomain(prefix + "-" + strings.Repeat("0", length)); len(problems) > 0 {
-		return fmt.Errorf("--volume-name-prefix=%q produces invalid PersistentVolume names: %s", prefix, strings.Join(problems, "; "))
+		return fmt.Errorf("--volume-name-prefix=%q produces invalid PersistentVolume names: %s",
+			prefix, strings.Join(problems, "; "))
 	}
 	return nil
 }
 
-// Name returns the name of the volume, and of the PersistentVolume, for the claim with this UID: the prefix, and the first uuidLength digits
-// of the UID without its dashes. A uuidLength of -1 means the unchanged UID. CheckNaming must have accepted prefix and uuidLength. The
-// error is for an empty UID, and its outcome is Failed.
+// Name returns the name of the volume and of the PersistentVolume for the claim with this UID. It
+// consists of the prefix, a dash, and the first uuidLength digits of the UID. If uuidLength is -1,
+// the whole UID is used, including its dashes.
+//
+// CheckNaming must have accepted prefix and uuidLength. An empty UID causes an error that is
+// classified as outcome.Failed.
 func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	if uid == "" {
 		return "", outcome.With(outcome.Failed, errors.New("cannot name the volume: missing UID in the PVC"))
@@ -48,22 +56,24 @@ func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	return prefix + "-" + digits[:min(uuidLength, len(digits))], nil
 }
 
-// NamedAfter reports whether some value of the flags for names gives this name to the volume of the claim with that UID.
-// Fewer than 8 digits of the UID may be chance, and do not count.
+// NamedAfter reports whether the volume of the claim with that UID could have got this name, under
+// any values of the --volume-name-* flags. A name with fewer than 8 digits of the UID could match
+// by chance, and does not count.
 func NamedAfter(name string, uid types.UID) bool {
-	const leastDigits = 8
+	const minDigits = 8
 	if uid == "" {
 		return false
 	}
 	if before, found := strings.CutSuffix(name, string(uid)); found {
 		return strings.HasSuffix(before, "-")
 	}
+
 	dash := strings.LastIndexByte(name, '-')
 	digits := name[dash+1:]
-	return dash > 0 && len(digits) >= leastDigits && strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
+	return dash > 0 && len(digits) >= minDigits && strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
 }
 
-// UIDIn returns the whole UID at the end of a volume's name; empty for none.
+// UIDIn returns the whole UID at the end of a volume's name, or "" if there is none.
 func UIDIn(name string) types.UID {
 	uid := name[max(0, len(name)-uidLength):]
 	if len(uid) == len(name) || !strings.HasSuffix(name, "-"+uid) || strings.Count(uid, "-") != uidLength-uidDigits {

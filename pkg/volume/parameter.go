@@ -12,8 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// reserved has the parameters with wellknown.ReservedPrefix that a StorageClass may have. They are not sent to the
-// driver.
+// reserved has the StorageClass parameters that may use the prefix csi.storage.k8s.io/. They are
+// meant for the sidecar, so Parameters removes them.
 var reserved = map[string]bool{
 	wellknown.ParamFSType:                           true,
 	wellknown.ParamSecretName:                       true,
@@ -34,11 +34,12 @@ var reserved = map[string]bool{
 	wellknown.ParamControllerModifySecretNamespace:  true,
 }
 
-// Parameters returns the parameters of a StorageClass without those that have the reserved prefix. They are sent with
-// CreateVolume, and with the GetCapacity call by which a node checks that a claim fits. The GetCapacity calls for
-// CSIStorageCapacity objects send all parameters instead.
+// Parameters returns the parameters of a StorageClass without those that have the reserved prefix.
+// They are sent with CreateVolume, and with the GetCapacity call by which a node checks that a
+// claim fits. The GetCapacity calls for CSIStorageCapacity objects send all parameters instead.
 //
-// The result is never nil and belongs to the caller. The outcome of an error is Failed.
+// The result is never nil, and the caller may modify it. An unknown parameter with the reserved
+// prefix causes an error that is classified as outcome.Failed.
 func Parameters(parameters map[string]string) (map[string]string, error) {
 	stripped := make(map[string]string, len(parameters))
 	var unknown []string
@@ -50,6 +51,7 @@ func Parameters(parameters map[string]string) (map[string]string, error) {
 			unknown = append(unknown, key)
 		}
 	}
+
 	if len(unknown) > 0 {
 		slices.Sort(unknown)
 		return nil, outcome.With(outcome.Failed, fmt.Errorf("unknown parameters %q with the reserved prefix %q",
@@ -58,8 +60,9 @@ func Parameters(parameters map[string]string) (map[string]string, error) {
 	return stripped, nil
 }
 
-// FSType returns the file system type in the parameters of a StorageClass, else defaultFSType, which may be empty. It
-// returns an error with the outcome Failed if several parameters name one, even if their values are empty.
+// FSType returns the file system type in the parameters of a StorageClass, or else defaultFSType,
+// which may be empty. If several parameters set the type, even to an empty value, it returns an
+// error that is classified as outcome.Failed.
 func FSType(parameters map[string]string, defaultFSType string) (string, error) {
 	var keys []string
 	for key := range parameters {
@@ -67,6 +70,7 @@ func FSType(parameters map[string]string, defaultFSType string) (string, error) 
 			keys = append(keys, key)
 		}
 	}
+
 	if len(keys) > 1 {
 		slices.Sort(keys)
 		return "", outcome.With(outcome.Failed,
@@ -79,7 +83,8 @@ func FSType(parameters map[string]string, defaultFSType string) (string, error) 
 	return defaultFSType, nil
 }
 
-// HasDeprecatedFSType reports whether the parameters of a StorageClass name the file system type by the deprecated key.
+// HasDeprecatedFSType reports whether the parameters of a StorageClass name the file system type by
+// the deprecated key.
 func HasDeprecatedFSType(parameters map[string]string) bool {
 	for key := range parameters {
 		if isDeprecatedFSType(key) {
@@ -89,13 +94,14 @@ func HasDeprecatedFSType(parameters map[string]string) bool {
 	return false
 }
 
-// isDeprecatedFSType compares in lower case and not by EqualFold, which also matches letters outside of ASCII, as in
-// "fſtype".
+// isDeprecatedFSType reports whether key is the deprecated parameter, in any letter case. It avoids
+// strings.EqualFold, which would also match letters outside of ASCII, as in "fſtype".
 func isDeprecatedFSType(key string) bool {
 	return strings.ToLower(key) == wellknown.DeprecatedParamFSType
 }
 
-// SecretRefs are the secrets of a volume for the calls of the driver; nil for none.
+// SecretRefs has the Secret for each group of CSI calls on a volume. A field is nil if those calls
+// have no Secret.
 type SecretRefs struct {
 	Provisioner       *corev1.SecretReference
 	ControllerPublish *corev1.SecretReference
@@ -106,9 +112,10 @@ type SecretRefs struct {
 	ControllerModify  *corev1.SecretReference
 }
 
-// ResolveSecrets returns the secrets that the parameters of a StorageClass name. They need not exist. It returns the
-// first error in the order of the fields; the error has no outcome.
-func ResolveSecrets(parameters map[string]string, n secret.Names) (SecretRefs, error) {
+// ResolveSecrets returns the Secrets that the parameters of a StorageClass name. They need not
+// exist. It stops at the first error, in the order of the fields of SecretRefs. The error is not
+// classified with an outcome.Outcome.
+func ResolveSecrets(parameters map[string]string, names secret.Names) (SecretRefs, error) {
 	var refs SecretRefs
 	for _, field := range []struct {
 		consumer secret.Consumer
@@ -122,7 +129,7 @@ func ResolveSecrets(parameters map[string]string, n secret.Names) (SecretRefs, e
 		{secret.NodeExpand, &refs.NodeExpand},
 		{secret.ControllerModify, &refs.ControllerModify},
 	} {
-		ref, err := secret.Resolve(field.consumer, parameters, n)
+		ref, err := secret.Resolve(field.consumer, parameters, names)
 		if err != nil {
 			return SecretRefs{}, err
 		}

@@ -11,41 +11,49 @@ import (
 const (
 	placeholderNamespace = "${pvc.namespace}"
 	placeholderName      = "${pvc.name}"
-	// minTemplatedLength has room for a character of the template, a dash and the UID.
+	// minTemplatedLength leaves room for one character of the template, a dash and the UID.
 	minTemplatedLength = uidLength + 2
 )
 
-// NameTemplate makes the names of volumes from those of their claims. The zero value means that there is no template.
+// NameTemplate derives the name of a volume from the namespace and name of its claim. The zero
+// value means that there is no template.
 type NameTemplate struct {
-	// Text is the value of --volume-name-template, MaxLength that of --volume-name-max-length.
-	Text      string
+	// Text is the value of --volume-name-template.
+	Text string
+	// MaxLength is the value of --volume-name-max-length.
 	MaxLength int
 }
 
-// Check returns an error if the template cannot name volumes. uuidLength is the value of --volume-name-uuid-length.
+// Check returns an error if the template cannot name volumes. uuidLength is the value of
+// --volume-name-uuid-length.
 func (t NameTemplate) Check(uuidLength int) error {
 	example := t.expand("a", "a")
 	switch {
 	case strings.ContainsAny(example, "${}"):
-		return fmt.Errorf("--volume-name-template=%q has an unknown placeholder: the supported placeholders are %s and %s",
+		return fmt.Errorf(
+			"--volume-name-template=%q has an unknown placeholder: the supported placeholders are %s and %s",
 			t.Text, placeholderNamespace, placeholderName)
 	case validPart(example, len(example)) == "":
 		return fmt.Errorf("--volume-name-template=%q has no letter, digit or placeholder", t.Text)
 	case uuidLength != -1:
-		return fmt.Errorf("--volume-name-template needs the full UID, so it cannot be combined with --volume-name-uuid-length=%d. "+
-			"A driver whose manifests set that flag might truncate names, and would then give two PVCs the same volume: "+
-			"remove the template, or remove the flag only if the driver does not truncate names",
+		return fmt.Errorf(
+			"--volume-name-template needs the full UID, so it cannot be combined with --volume-name-uuid-length=%d. "+
+				"A driver whose manifests set that flag might truncate names, and would then give two PVCs the same volume: "+
+				"remove the template, or remove the flag only if the driver does not truncate names",
 			uuidLength)
 	case t.MaxLength < minTemplatedLength || t.MaxLength > validation.DNS1123SubdomainMaxLength:
-		return fmt.Errorf("--volume-name-max-length must be %d to %d, but is %d: the UID at the end of each name takes %d characters",
+		return fmt.Errorf(
+			"--volume-name-max-length must be %d to %d, but is %d: the UID at the end of each name takes %d characters",
 			minTemplatedLength, validation.DNS1123SubdomainMaxLength, t.MaxLength, uidLength)
 	}
 	return nil
 }
 
-// Name returns the name of the claim's volume and PersistentVolume: the template's part, made valid and shortened, a
-// dash, and the whole UID. Check must have accepted the template. The error is for an empty UID, and its outcome is
-// Failed.
+// Name returns the name of the claim's volume and PersistentVolume. It consists of the expanded
+// template, which is made valid and shortened to fit, a dash, and the whole UID.
+//
+// Check must have accepted the template. An empty UID causes an error that is classified as
+// outcome.Failed.
 func (t NameTemplate) Name(claim *corev1.PersistentVolumeClaim) (string, error) {
 	part := validPart(t.expand(claim.Namespace, claim.Name), t.MaxLength-len("-")-len(claim.UID))
 	return Name(part, -1, claim.UID)
@@ -55,7 +63,8 @@ func (t NameTemplate) expand(namespace, name string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(t.Text, placeholderNamespace, namespace), placeholderName, name)
 }
 
-// validPart returns text as a DNS subdomain of at most limit characters; empty if it has no letter and no digit.
+// validPart turns text into a DNS subdomain of at most limit characters, by lowering its case and
+// replacing invalid characters with dashes. It returns "" if text has no letter and no digit.
 func validPart(text string, limit int) string {
 	part := []byte(strings.Trim(strings.Map(func(r rune) rune {
 		if isAlphanumeric(r) || r == '.' {
@@ -63,11 +72,15 @@ func validPart(text string, limit int) string {
 		}
 		return '-'
 	}, strings.ToLower(text)), "-."))
+
+	// A dot is valid only between letters or digits. The ends were trimmed above, so each dot has
+	// two neighbors.
 	for i, c := range part {
 		if c == '.' && (!isAlphanumeric(rune(part[i-1])) || !isAlphanumeric(rune(part[i+1]))) {
 			part[i] = '-'
 		}
 	}
+
 	return strings.TrimRight(string(part[:max(0, min(limit, len(part)))]), "-.")
 }
 
