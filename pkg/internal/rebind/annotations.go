@@ -9,18 +9,22 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The values of wellknown.AnnRebind. They count in any letter case.
+// These are the values of the annotation wellknown.AnnRebind, which controls rebinding: giving a
+// recreated claim the volume of the earlier claim with the same name. They are case-insensitive.
 const (
-	// SameNamespace rebinds only volumes that are not older than their namespace.
+	// SameNamespace means that a class rebinds only volumes that are not older than the claim's
+	// namespace. A recreated namespace may belong to another tenant.
 	SameNamespace = "true"
-	// Always trusts the name of the namespace.
+	// Always means that a class rebinds volumes even if the namespace was recreated.
 	Always = "always"
-	// Never is the default of a class. On a claim or a PersistentVolume it excludes that object.
+	// Never means that a class does not rebind, which is the default. On a claim or a
+	// PersistentVolume, it opts that object out.
 	Never = "false"
 )
 
-// Enabled reports whether the class, which may be nil, asks for rebinding. A misspelled value does: its claims wait,
-// and their volumes are kept, until it is corrected.
+// Enabled reports whether the class, which may be nil, asks for rebinding. A misspelled value
+// counts as enabled, so that the class's claims wait, and their volumes are kept, until it is
+// corrected.
 func Enabled(class *storagev1.StorageClass) bool {
 	if class == nil {
 		return false
@@ -29,9 +33,10 @@ func Enabled(class *storagev1.StorageClass) bool {
 	return annotated && !optsOut(class.Annotations)
 }
 
-// ChecksNamespace reports whether the claims of the class get only volumes that are not older than their namespace.
+// ChecksNamespace reports whether the claims of the class get only volumes that are not older than
+// their namespace.
 func ChecksNamespace(class *storagev1.StorageClass) bool {
-	return class != nil && says(class.Annotations, SameNamespace)
+	return class != nil && hasRebindValue(class.Annotations, SameNamespace)
 }
 
 // CheckClass returns an error if the annotation of the class has an unknown value.
@@ -39,38 +44,45 @@ func CheckClass(class *storagev1.StorageClass) error {
 	return checkValue("StorageClass "+class.Name, class.Annotations)
 }
 
+// checkValue returns an error if the annotation has an unknown value. owner describes the annotated
+// object in that error.
 func checkValue(owner string, annotations map[string]string) error {
 	value, annotated := annotations[wellknown.AnnRebind]
-	if !annotated || says(annotations, SameNamespace) || says(annotations, Always) || says(annotations, Never) {
+	if !annotated || hasRebindValue(annotations, SameNamespace) || hasRebindValue(annotations, Always) ||
+		hasRebindValue(annotations, Never) {
 		return nil
 	}
 	return errUnknownValue(owner, value)
 }
 
-func says(annotations map[string]string, value string) bool {
+func hasRebindValue(annotations map[string]string, value string) bool {
 	return strings.EqualFold(annotations[wellknown.AnnRebind], value)
 }
 
-func optsOut(annotations map[string]string) bool { return says(annotations, Never) }
+func optsOut(annotations map[string]string) bool { return hasRebindValue(annotations, Never) }
 
-// Excluded reports whether pv has opted out of rebinding, by a user's annotation or by a copy that still counts.
+// Excluded reports whether pv has opted out of rebinding. Either a user has annotated it, or the
+// sidecar has copied a claim's opt-out to it, and that copy is not stale.
 func Excluded(pv *corev1.PersistentVolume) bool {
 	return optsOut(pv.Annotations) && !hasStaleOptOut(pv)
 }
 
-// hasStaleOptOut reports whether a claim's opt-out was copied to pv, and an administrator has restored the volume since.
+// hasStaleOptOut reports whether a claim's opt-out was copied to pv, and the UID in claimRef has
+// changed since, as it does when an administrator restores the volume.
 func hasStaleOptOut(pv *corev1.PersistentVolume) bool {
 	uid, copied := pv.Annotations[wellknown.AnnRebindCopiedFor]
 	return copied && pv.Spec.ClaimRef != nil && uid != string(pv.Spec.ClaimRef.UID)
 }
 
-// Offers reports whether the class, which may be nil, offers the volume of pv to the next claim of its name.
+// Offers reports whether the class, which may be nil, offers the volume of pv to the next claim of
+// its name.
 func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
 	return Enabled(class) && !Excluded(pv) && !DeletionBegun(pv)
 }
 
-// DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. The mark of an earlier release
-// says nothing: an administrator has given the volume to another claim since.
+// DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. Before that
+// call, the deleter annotates pv with the UID in its claimRef. An annotation with another UID
+// doesn't count, because an administrator has given the volume to another claim since.
 func DeletionBegun(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnDeletionBegun] == string(ref.UID)

@@ -11,19 +11,20 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file has what a claim shows by itself.
-
+// labelVeleroRestore marks a claim that Velero has restored from a backup.
 const labelVeleroRestore = "velero.io/restore-name"
 
-// These annotations say that a tool or the driver fills the volume of a claim that has no data source.
+// These annotations show that a tool or the driver fills the volume of a claim, although the claim
+// has no data source. Such a claim must not get the volume of an earlier claim with its name,
+// because the data would be overwritten.
 var (
-	// Trident's name a source, so they mean nothing if a chart leaves them empty.
+	// Trident's annotations name a source, so they don't count if a chart leaves them empty.
 	tridentAnnotations = []string{
 		"trident.netapp.io/cloneFromPVC",
 		"trident.netapp.io/cloneFromSnapshot",
 		"trident.netapp.io/importOriginalName",
 	}
-	// KubeVirt's count with any value, because that of an upload target is empty.
+	// KubeVirt's annotations count with any value, because the one for an upload target is empty.
 	kubeVirtAnnotations = []string{
 		"cdi.kubevirt.io/storage.import.endpoint",
 		"cdi.kubevirt.io/storage.import.source",
@@ -32,43 +33,52 @@ var (
 	}
 )
 
-// ClaimKeys returns the labels and annotations that a cache must keep of a claim that is not Bound.
+// ClaimKeys returns the labels and annotations that a cache must keep on a claim that is not Bound.
 func ClaimKeys() (labels, annotations []string) {
 	annotations = []string{wellknown.AnnRebind, wellknown.AnnSelectedNode}
 	return []string{labelVeleroRestore}, slices.Concat(annotations, tridentAnnotations, kubeVirtAnnotations)
 }
 
-// IsPending reports whether the claim, which may be nil, waits for any volume, as opposed to one that it names.
+// IsPending reports whether the claim, which may be nil, waits for a volume and does not name one
+// in spec.volumeName.
 func IsPending(claim *corev1.PersistentVolumeClaim) bool {
 	return IsWaiting(claim) && !namesVolume(claim)
 }
 
-// IsWaiting is IsPending, and also true for a claim that names a volume and is Pending or Lost.
+// IsWaiting is like IsPending, but is also true for a claim that names a volume and is Pending or
+// Lost.
 func IsWaiting(claim *corev1.PersistentVolumeClaim) bool {
 	return claim != nil && claim.DeletionTimestamp == nil && !IsBound(claim)
 }
 
-// IsBound reports whether the claim has its volume for good.
+// IsBound reports whether the claim names a volume and is in the phase Bound.
 func IsBound(claim *corev1.PersistentVolumeClaim) bool {
 	return namesVolume(claim) && claim.Status.Phase == corev1.ClaimBound
 }
 
 func namesVolume(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != "" }
 
-// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an Available volume. It names the
-// provisioner when it has found none. With WaitForFirstConsumer that needs a node, for which there may be no room.
+// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an
+// Available volume. If it finds none, it hands the claim over by annotating it with the
+// provisioner.
+//
+// A claim with WaitForFirstConsumer does not await that. Its handover needs a selected node, and
+// the scheduler may find none, because the earlier volume may have used up the capacity.
 func AwaitsHandover(s provisioning.Settings, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	return !provisioning.WaitsForConsumer(class) && !namesVolume(claim) && !s.Ours(claim)
 }
 
-// RestoredByVelero reports whether Velero has created the claim. A file restore overwrites whatever its volume holds.
+// RestoredByVelero reports whether Velero has created the claim. If Velero then restores files, it
+// overwrites whatever the claim's volume holds.
 func RestoredByVelero(claim *corev1.PersistentVolumeClaim) bool {
 	return metav1.HasLabel(claim.ObjectMeta, labelVeleroRestore)
 }
 
-// isFilledElsewhere reports whether the claim gets other content, which would overwrite that of an earlier volume.
+// isFilledElsewhere reports whether the claim's volume is filled from a data source, a backup or an
+// import, which would overwrite the data of an earlier volume.
 func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
-	// A saved claim keeps its data source, and can get no other volume.
+	// A claim that is recreated from a saved manifest still has its data source. It also names its
+	// volume, and so cannot get another one.
 	if namesVolume(claim) {
 		return false
 	}
@@ -81,7 +91,8 @@ func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
 
 // needsOwnVolume reports whether the claim selects its volume by labels, or lives only as long as a pod.
 func needsOwnVolume(claim *corev1.PersistentVolumeClaim) bool {
-	// A restoring tool may add a selector for the volume that it fills. The user must still learn of the earlier one.
+	// A restore tool may add a selector for the volume that it fills. That selector doesn't count,
+	// because the user must still be warned about the earlier volume.
 	selects := claim.Spec.Selector != nil && !namesVolume(claim) && !isFilledElsewhere(claim)
 	return isEphemeral(claim) || selects
 }

@@ -14,37 +14,42 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Facts are what the decision about a claim depends on. They are read-only.
+// Facts has the objects that determine whether a recreated claim gets the volume of an earlier
+// claim with the same name. They are read-only.
 type Facts struct {
 	Settings provisioning.Settings
-	// Claim must have been read after Volumes. Otherwise a volume could belong to a later claim of its name.
+	// Claim must have been read after Volumes. Otherwise a volume could belong to a later claim
+	// with the same name.
 	Claim *corev1.PersistentVolumeClaim
-	// Class is the StorageClass that the claim names; nil if it does not exist.
+	// Class is the StorageClass that the claim names, or nil if that does not exist.
 	Class *storagev1.StorageClass
-	// Volumes may include some that have nothing to do with the claim.
+	// Volumes are the volumes to consider. Those that are unrelated to the claim are ignored.
 	Volumes []Volume
 	Circumstances
 }
 
-// Circumstances are the facts about a claim that the claim does not show.
+// Circumstances are the facts about a claim that cannot be read from the claim itself.
 type Circumstances struct {
 	// HasOperation reports that the driver may have created a volume for the claim, or may be doing so.
 	HasOperation bool
-	// NamespaceCreated is when the namespace of the claim was created. While it is zero, no volume counts as older; see
-	// Decision.NeedsNamespace.
+	// NamespaceCreated is when the claim's namespace was created. While it is zero, no volume
+	// counts as older than the namespace; see Decision.NeedsNamespace.
 	NamespaceCreated time.Time
 }
 
-// Volume is a PersistentVolume with its delete delay.
+// Volume is a PersistentVolume with its delete delay, which is how long the volume is kept after
+// its release.
 type Volume struct {
 	PV *corev1.PersistentVolume
-	// Delay is the one that runs or, until the volume is released, the one that it will have.
+	// Delay is the running delay or, if the volume is not released yet, the delay that it will
+	// have.
 	Delay provisioning.DeletionDelay
 }
 
-// VolumeOf returns the Volume of pv, for a caller that has not seen its release before now. class may be nil.
+// VolumeOf returns the Volume of pv. class may be nil. If pv does not record when it was released,
+// its delay counts from now.
 func VolumeOf(s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, now time.Time) Volume {
-	// Only a volume that asks for its deletion has a delay, so the question is put as if this one did.
+	// Only a volume that is to be deleted has a delay, so compute it as if pv were such a volume.
 	return Volume{PV: pv, Delay: s.DeletionDelay(delay.AsReleased(pv), class, now)}
 }
 
@@ -52,7 +57,8 @@ func (v Volume) isRetained() bool {
 	return v.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 }
 
-// phaseChanged returns when the volume was last bound or released; its creation if Kubernetes does not tell.
+// phaseChanged returns when the volume last changed its phase, or when it was created if Kubernetes
+// has not recorded that.
 func (v Volume) phaseChanged() time.Time {
 	return cmp.Or(v.PV.Status.LastPhaseTransitionTime, &v.PV.CreationTimestamp).Time
 }
@@ -60,32 +66,37 @@ func (v Volume) phaseChanged() time.Time {
 // Action is what happens to a claim.
 type Action int
 
-// The actions.
 const (
-	// Provision: the claim is treated like that of any other class.
+	// Provision means that the claim is treated as in a class that does not rebind.
 	Provision Action = iota
-	// Bind: the UID of the claim is written into the claimRef of the PersistentVolume.
+	// Bind means that the claim's UID must be written into the claimRef of the PersistentVolume.
 	Bind
-	// AwaitRelease: kube-controller-manager has not released the PersistentVolume from the earlier claim yet.
+	// AwaitRelease means that kube-controller-manager has not released the PersistentVolume from
+	// the earlier claim yet.
 	AwaitRelease
-	// AwaitBinding: the PersistentVolume is the claim's, and kube-controller-manager has not bound the two yet.
+	// AwaitBinding means that the PersistentVolume is reserved for the claim, but
+	// kube-controller-manager has not bound the two yet.
 	AwaitBinding
-	// AwaitUser: the claim waits until somebody chooses a volume or corrects an object.
+	// AwaitUser means that the claim waits until somebody chooses a volume or corrects an object.
 	AwaitUser
-	// AwaitHandover: kube-controller-manager has not named the provisioner yet, and may choose an Available volume.
+	// AwaitHandover means that kube-controller-manager has not named the provisioner on the claim
+	// yet, and may still choose an Available volume.
 	AwaitHandover
 )
 
 // Decision is the result of Decide. With any action but Provision, CreateVolume must not be called.
 type Decision struct {
 	Action Action
-	// PV is the PersistentVolume that the claim gets; nil for Provision and AwaitUser.
+	// PV is the PersistentVolume that the claim gets. It is nil for Provision and AwaitUser.
 	PV *corev1.PersistentVolume
-	// Cause says what the claim waits for and, with AwaitUser, the way out; nil for Provision and Bind.
+	// Cause says what the claim waits for and, for AwaitUser, how to end the wait. It is nil for
+	// Provision and Bind.
 	Cause error
-	// PassedOver are the volumes of earlier claims of this name that the claim does not get, sorted by name.
+	// PassedOver are the volumes of earlier claims of this name that the claim does not get, sorted
+	// by name.
 	PassedOver []PassedOver
-	// NeedsNamespace reports that the decision is not final: it must be made again with Facts.NamespaceCreated.
+	// NeedsNamespace means that the decision is provisional. The caller must set
+	// Facts.NamespaceCreated and decide again.
 	NeedsNamespace bool
 }
 
@@ -94,107 +105,127 @@ func Applies(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	return Enabled(class) && s.Serves(class.Provisioner)
 }
 
-// Decide returns what happens to the claim.
-func Decide(f Facts) Decision {
-	// An operation must run to its end, or its volume would leak.
-	if !IsWaiting(f.Claim) || !Applies(f.Settings, f.Class) || f.HasOperation {
+// Decide returns whether the claim gets an earlier volume, gets a new one, or has to wait.
+func Decide(facts Facts) Decision {
+	// Once CreateVolume may have been called, provisioning must finish, or that volume would leak.
+	if !IsWaiting(facts.Claim) || !Applies(facts.Settings, facts.Class) || facts.HasOperation {
 		return Decision{}
 	}
-	volumes := f.namesakes()
-	if namesVolume(f.Claim) {
-		return f.decideNamed(volumes)
+
+	volumes := facts.namesakes()
+	if namesVolume(facts.Claim) {
+		return facts.decideNamed(volumes)
 	}
-	if err := CheckClass(f.Class); err != nil {
+	if err := CheckClass(facts.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
 	}
-	if i := slices.IndexFunc(volumes, f.isPromised); i >= 0 {
-		return f.awaitBinding(volumes[i])
+	if i := slices.IndexFunc(volumes, facts.isPromised); i >= 0 {
+		return facts.awaitBinding(volumes[i])
 	}
-	return f.decideAmong(volumes)
+	return facts.decideAmong(volumes)
 }
 
-// decideNamed decides about a claim that names its volume. That settles the choice, and gives no right to the volume.
+// decideNamed decides about a claim that sets spec.volumeName. That settles which volume is meant,
+// but does not entitle the claim to it.
 func (f Facts) decideNamed(volumes []Volume) Decision {
 	i := slices.IndexFunc(volumes, func(v Volume) bool { return v.PV.Name == f.Claim.Spec.VolumeName })
 	if i < 0 {
 		return Decision{}
 	}
-	// Kubernetes binds a volume that is reserved by name alone, but not to a claim that is Lost.
+
+	// Kubernetes binds the volume by itself if claimRef has the claim's UID. It also does if
+	// claimRef has no UID, unless the claim is Lost.
 	uid := volumes[i].PV.Spec.ClaimRef.UID
-	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp || f.wasRescued(volumes[i]) {
+	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp ||
+		f.wasRescued(volumes[i]) {
 		return Decision{}
 	}
+
 	if err := CheckClass(f.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
 	}
 	if pv := volumes[i].PV; RestoredByVelero(f.Claim) && !DeletionBegun(pv) && pv.DeletionTimestamp == nil {
 		return Decision{Action: AwaitUser, Cause: errRestored(f.Claim, volumes[i])}
 	}
-	d := f.decideAmong(volumes[i : i+1])
-	if d.Action == Provision {
-		return Decision{Action: AwaitUser, Cause: errNamedInVain(f.Claim, d.PassedOver[0])}
+
+	decision := f.decideAmong(volumes[i : i+1])
+	if decision.Action == Provision {
+		return Decision{Action: AwaitUser, Cause: errNamedInVain(f.Claim, decision.PassedOver[0])}
 	}
-	return d
+	return decision
 }
 
-// wasRescued reports whether undelete has taken the volume from this very claim. In a namespace that is being deleted, such
-// a claim is Lost before it is terminating. Binding the two again would end the reservation.
+// wasRescued reports whether the undelete command has taken the volume from this very claim, to
+// reserve it for the next claim with that name. In a namespace that is being deleted, such a claim
+// becomes Lost before it is terminating. Binding the two again would end the reservation.
 func (f Facts) wasRescued(v Volume) bool {
-	claimCameFirst := v.PV.Status.Phase == corev1.VolumeBound || f.Claim.CreationTimestamp.Time.Before(v.phaseChanged())
+	claimCameFirst := v.PV.Status.Phase == corev1.VolumeBound ||
+		f.Claim.CreationTimestamp.Time.Before(v.phaseChanged())
 	return v.IsReserved() && v.isRetained() && claimCameFirst
 }
 
-func (f Facts) decideAmong(volumes []Volume) (d Decision) {
+// decideAmong separates the volumes that the claim may get from those that are passed over, and
+// then chooses among the former.
+func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
 	var candidates []Volume
 	for _, v := range volumes {
 		reason := f.reasonAgainst(v)
 		if reason == candidate {
 			candidates = append(candidates, v)
 		} else {
-			d.PassedOver = append(d.PassedOver, PassedOver{Volume: v, Reason: reason})
+			decision.PassedOver = append(decision.PassedOver, PassedOver{Volume: v, Reason: reason})
 		}
+		// The age of the namespace matters if the claim may get the volume, or if its opt-out would
+		// be copied to the volume.
 		affected := reason == candidate || reason == ClaimOptsOut
-		d.NeedsNamespace = d.NeedsNamespace || affected && f.lacksNamespace()
+		decision.NeedsNamespace = decision.NeedsNamespace || affected && f.lacksNamespace()
 	}
+
 	if len(candidates) > 0 {
-		d.Action, d.PV, d.Cause = f.choose(candidates)
+		decision.Action, decision.PV, decision.Cause = f.choose(candidates)
 	}
-	return d
+	return decision
 }
 
-// MayGet reports whether Decide may give the volume to the claim, now or when the obstacles that it waits for are
-// gone. f.Volumes is not used, and f.Claim may be nil.
-func MayGet(f Facts, v Volume) bool {
-	// A chart removes and creates class and claim together, so a class that is missing may be about to ask for it.
-	classAllows := f.Class == nil && f.Claim != nil && volume.ClassName(f.Claim) != "" || Applies(f.Settings, f.Class)
-	return classAllows && IsPending(f.Claim) && !f.HasOperation && f.isNamesake(v.PV) && f.reasonAgainst(v) == candidate
+// MayGet reports whether Decide may give the volume to the claim, either now or once the obstacles
+// that the claim waits for are gone. facts.Volumes is not used, and facts.Claim may be nil.
+func MayGet(facts Facts, v Volume) bool {
+	// A chart deletes and recreates the class together with the claim, so a missing class may be
+	// about to return and ask for rebinding.
+	classAllows := facts.Class == nil && facts.Claim != nil && volume.ClassName(facts.Claim) != "" ||
+		Applies(facts.Settings, facts.Class)
+	return classAllows && IsPending(facts.Claim) && !facts.HasOperation &&
+		facts.isNamesake(v.PV) && facts.reasonAgainst(v) == candidate
 }
 
 func (f Facts) lacksNamespace() bool { return ChecksNamespace(f.Class) && f.NamespaceCreated.IsZero() }
 
-// namesakes returns the volumes that concern the claim, sorted by name.
+// namesakes returns the volumes for which isNamesake is true, sorted by name.
 func (f Facts) namesakes() []Volume {
 	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v Volume) bool { return !f.isNamesake(v.PV) })
 	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
 	return volumes
 }
 
-// isNamesake reports whether pv is of the claim's driver and class, and refers to a claim of its name.
+// isNamesake reports whether pv has the claim's driver and class, and the claim's namespace and
+// name in its claimRef.
 func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.Namespace == f.Claim.Namespace && ref.Name == f.Claim.Name &&
 		f.Settings.OursPV(pv) && storagehelpers.GetPersistentVolumeClass(pv) == volume.ClassName(f.Claim)
 }
 
-// isPromised reports whether kube-controller-manager has the order to bind v to the claim, whatever this package
-// decides: claimRef has the claim's UID, or an administrator has removed the UID and the volume fits.
+// isPromised reports whether v is already reserved for the claim, whatever this package decides.
+// Either claimRef has the claim's UID, or an administrator has removed the UID and the volume fits.
 func (f Facts) isPromised(v Volume) bool {
 	uid := v.PV.Spec.ClaimRef.UID
 	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
 }
 
+// awaitBinding decides about a claim for which v is already reserved.
 func (f Facts) awaitBinding(v Volume) Decision {
-	// A volume that does not fit is never bound. The user can still give it up.
+	// Kubernetes won't bind a volume that does not fit. The user can still give it up by opting
+	// out.
 	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		if optsOut(f.Claim.Annotations) || Excluded(v.PV) {
 			return Decision{}
@@ -204,22 +235,28 @@ func (f Facts) awaitBinding(v Volume) Decision {
 	return Reserved(v.PV)
 }
 
-// Reserved returns the decision about a claim for which pv is reserved, as it is after BindPatch.
+// Reserved returns the decision for a claim that has pv reserved for it, as it does after
+// BindPatch.
 func Reserved(pv *corev1.PersistentVolume) Decision {
 	return Decision{Action: AwaitBinding, PV: pv, Cause: errNotBound(pv)}
 }
 
-// choose returns what happens to a claim that has at least one candidate.
+// choose returns what happens to a claim that has at least one candidate, which is an earlier
+// volume that it may get.
 func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
 	// With a misspelled "false", the claim would get the data that its user wants to be rid of.
 	if err := checkValue("the PVC", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
-	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) }) // A message names only the first few.
-	// An older volume probably has the latest data, but only an administrator knows whose that is.
+
+	// Put the latest release first, because a message names only the first few volumes.
+	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) })
+	// A candidate that is older than the namespace was probably restored manually, and has the
+	// latest data. Only an administrator knows whose data that is.
 	if older := slices.DeleteFunc(slices.Clone(candidates), f.isOfThisTenant); len(older) > 0 {
 		return AwaitUser, nil, errNeedsAdministrator(f.Claim, older[0], mayBeLatest(candidates))
 	}
+
 	for _, v := range candidates {
 		if awaitsRelease(v.PV) {
 			return AwaitRelease, v.PV, errNotReleased(v.PV)
@@ -228,6 +265,7 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 	if len(candidates) > 1 {
 		return AwaitUser, nil, errSeveral(f.Claim, candidates)
 	}
+
 	v := candidates[0]
 	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		return AwaitUser, nil, errMisfit(f.Claim, v, difference)

@@ -14,13 +14,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file finds the earlier data of a claim whose class has a delete delay, but does not rebind.
-
-// KeepsVolumes reports whether this driver serves the class, which may be nil, and the class rebinds or has a delete delay.
+// KeepsVolumes reports whether this driver serves the class, which may be nil, and the class
+// rebinds or has a delete delay. Rebinding gives a recreated claim its earlier volume, and a delete
+// delay postpones the deletion of a released volume.
 func KeepsVolumes(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	if class == nil || !s.Serves(class.Provisioner) {
 		return false
 	}
+
 	hasDelay := s.DeleteDelay > 0
 	if value, annotated := delay.OfClass(class); annotated {
 		duration, err := delay.Parse(value)
@@ -29,13 +30,20 @@ func KeepsVolumes(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	return hasDelay || Enabled(class)
 }
 
-// Kept returns the other volumes of the name that still have their data when the claim gets bound to the PersistentVolume
-// boundTo. The first is a reserved one, or else the one that was released last.
-func Kept(f Facts, boundTo string, now time.Time) []Volume {
-	if _, isTemporary := delay.ForNewVolume(f.Claim, f.Class)[wellknown.AnnTemporary]; isTemporary || isEphemeral(f.Claim) {
+// Kept is for a class that has a delete delay but does not rebind. It returns the volumes of
+// earlier claims with this name that still have their data when the claim is bound to the
+// PersistentVolume boundTo. The first is a reserved volume if there is one, and otherwise the one
+// that was released last. Temporary and ephemeral claims get no result.
+func Kept(facts Facts, boundTo string, now time.Time) []Volume {
+	if _, isTemporary := delay.ForNewVolume(facts.Claim, facts.Class)[wellknown.AnnTemporary]; isTemporary ||
+		isEphemeral(facts.Claim) {
 		return nil
 	}
-	kept := slices.DeleteFunc(f.namesakes(), func(v Volume) bool { return v.PV.Name == boundTo || f.isUnused(v.PV) || !v.isKept(now) })
+
+	kept := slices.DeleteFunc(facts.namesakes(), func(v Volume) bool {
+		return v.PV.Name == boundTo || facts.isUnused(v.PV) || !v.isKept(now)
+	})
+
 	slices.SortStableFunc(kept, func(a, b Volume) int { return compareRelease(b, a) })
 	if i := slices.IndexFunc(kept, Volume.IsReserved); i > 0 {
 		kept[0], kept[i] = kept[i], kept[0]
@@ -43,6 +51,7 @@ func Kept(f Facts, boundTo string, now time.Time) []Volume {
 	return kept
 }
 
+// isKept reports whether the volume is still protected by Retain, a reservation or its delay.
 func (v Volume) isKept(now time.Time) bool {
 	if v.PV.DeletionTimestamp != nil || DeletionBegun(v.PV) {
 		return false
@@ -51,15 +60,18 @@ func (v Volume) isKept(now time.Time) bool {
 	return !v.expires() || delayIsAhead || v.Delay.Holds(now)
 }
 
-// IsReserved reports whether the volume waits for any claim of its name.
+// IsReserved reports whether the volume's claimRef has no UID, which reserves it for the next claim
+// with that name.
 func (v Volume) IsReserved() bool { return v.PV.Spec.ClaimRef.UID == "" }
 
-// KeptAdvice says how long the first result of Kept stays, and how to get its data. It does not call that data the latest,
-// because after a rescue it is the volume that the application had in the meantime.
+// KeptAdvice says how long the first result of Kept stays, and how to get its data. It does not
+// call that data the latest. After an undelete, the kept volume is the one that the application
+// used in the meantime.
 func KeptAdvice(kept []Volume) string {
 	advice := kept[0].lifetime()
 	if len(kept) > 1 {
 		advice += fmt.Sprintf(". In total, %d earlier volumes of this name are left", len(kept))
 	}
-	return advice + ". If you need its data, an administrator can run: " + hint.Command(remedy.UndeleteVolumes(kept[0].PV.Name))
+	return advice + ". If you need its data, an administrator can run: " +
+		hint.Command(remedy.UndeleteVolumes(kept[0].PV.Name))
 }

@@ -14,11 +14,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// maxNamed is the number of volumes that a message names, so that the way out still fits into an event.
+// maxNamed is how many earlier volumes a message lists at most, so that the advice after the list
+// still fits into a Kubernetes event.
 const maxNamed = 4
 
-// FreshVolumeAdvice says how the claim gets a new volume in place of an earlier one. The danger comes before the command,
-// because a long event is cut at its end.
+// FreshVolumeAdvice says how a recreated claim can get a new volume instead of the volume of the
+// earlier claim with its name. The warning comes before the command, because a long event is
+// truncated at its end.
 func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume + ". Unless the volume has Retain, deleting the PVC can erase the data"
@@ -38,15 +40,17 @@ func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	return "For a new, empty volume, run: " + hint.Command(remedy.RequestNewVolume(claim))
 }
 
-// CommandsForTenant returns the commands in the claim's events that change only the claim itself.
+// CommandsForTenant returns those of the commands suggested in the claim's events that change only
+// the claim itself.
 func CommandsForTenant(claim *corev1.PersistentVolumeClaim) []hint.Line {
 	return []hint.Line{remedy.RequestNewVolume(claim), remedy.RemoveRestoreLabel(claim, labelVeleroRestore)}
 }
 
-// expires reports whether the volume is deleted if nothing holds it.
+// expires reports whether the volume is to be deleted after its delete delay, which means that it
+// neither has Retain nor is reserved for a claim.
 func (v Volume) expires() bool { return !v.isRetained() && !v.IsReserved() }
 
-// deadline says when the delay of a volume that expires is over.
+// deadline returns a phrase that says when the delete delay of an expiring volume ends.
 func (v Volume) deadline() string {
 	switch {
 	case v.Delay.Err != nil:
@@ -67,16 +71,19 @@ func (v Volume) lifetime() string {
 	return "It is kept without a deadline"
 }
 
-// heldByClaim is lifetime for a volume that a waiting claim holds beyond its deadline.
+// heldByClaim is like lifetime, but is for a volume that a waiting claim keeps from being deleted,
+// even after its deadline.
 func (v Volume) heldByClaim() string {
 	if v.expires() {
-		return v.lifetime() + ". After that, deleting this PVC erases the data, unless an administrator first runs: " + v.retainCommand()
+		return v.lifetime() +
+			". After that, deleting this PVC erases the data, unless an administrator first runs: " + v.retainCommand()
 	}
 	return v.lifetime()
 }
 
-// excludeAdvice follows the goal of excluding a volume from rebinding. The annotation outlasts the
-// wait, so it would also exclude a volume that the PVC has got in the meantime.
+// excludeAdvice completes a sentence such as "To give up the older one, " with the command that
+// excludes a volume from rebinding. The command is safe only while the PVC waits. Its annotation is
+// permanent, so it would also exclude a volume that the PVC has got in the meantime.
 func excludeAdvice(pvName string) string {
 	return "an administrator can run this only while the PVC waits, or a reinstall gets the wrong volume: " +
 		hint.Command(remedy.ExcludeVolume(pvName))
@@ -88,11 +95,13 @@ func errUnknownValue(owner, value string) error {
 }
 
 func errNotReleased(pv *corev1.PersistentVolume) error {
-	return fmt.Errorf("kube-controller-manager has not released PersistentVolume %s from the earlier PVC of this name yet", pv.Name)
+	return fmt.Errorf(
+		"kube-controller-manager has not released PersistentVolume %s from the earlier PVC of this name yet", pv.Name)
 }
 
 func errNotBound(pv *corev1.PersistentVolume) error {
-	return fmt.Errorf("PersistentVolume %s is reserved for the PVC, and waits to be bound by kube-controller-manager", pv.Name)
+	return fmt.Errorf(
+		"PersistentVolume %s is reserved for the PVC, and waits to be bound by kube-controller-manager", pv.Name)
 }
 
 func errNotHandedOver(pv *corev1.PersistentVolume) error {
@@ -102,27 +111,32 @@ func errNotHandedOver(pv *corev1.PersistentVolume) error {
 
 func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
 	fresh := optOutAdvice(claim)
-	// For a PVC that names its volume, heldByClaim has the warning.
+	// If the PVC names its volume, the warning in heldByClaim is enough.
 	if v.expires() && !namesVolume(claim) {
 		fresh = FreshVolumeAdvice(claim)
 	}
-	return fmt.Errorf("the earlier volume does not fit: %s. That is PersistentVolume %s. %s. To get its data, recreate the PVC so that it fits. %s",
+	return fmt.Errorf(
+		"the earlier volume does not fit: %s. That is PersistentVolume %s. %s. To get its data, recreate the PVC so that it fits. %s",
 		difference, v.PV.Name, v.heldByClaim(), fresh)
 }
 
 func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
-	return fmt.Errorf("the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
-		"Only if no files are going to be restored into the PVC, end the wait with: %s", v.PV.Name, v.heldByClaim(),
-		hint.Command(remedy.RemoveRestoreLabel(claim, labelVeleroRestore)))
+	return fmt.Errorf(
+		"the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
+			"Only if no files are going to be restored into the PVC, end the wait with: %s",
+		v.PV.Name, v.heldByClaim(), hint.Command(remedy.RemoveRestoreLabel(claim, labelVeleroRestore)))
 }
 
-// errNeedsAdministrator is for a volume that is older than its namespace. latest are the candidates that may have the latest data.
+// errNeedsAdministrator is for a volume v that is older than the claim's namespace, and so may
+// belong to another tenant. latest are the volumes that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
-		// With long names, an event has no room for the last command, so the two that lead to data come first.
+		// With long names, an event has no room for the last command, so the two commands that
+		// recover data come first.
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. "+
 			"To give up the older one, %s. If that is yours, an administrator can bind it: %s. %s",
-			others[len(others)-1].PV.Name, givenUpIsErased, excludeAdvice(v.PV.Name), hint.Command(remedy.Bind(v.PV, claim)), optOutAdvice(claim))
+			others[len(others)-1].PV.Name, givenUpIsErased, excludeAdvice(v.PV.Name),
+			hint.Command(remedy.Bind(v.PV, claim)), optOutAdvice(claim))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
@@ -132,40 +146,47 @@ func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
 	return "If the data is yours, an administrator can run: " + hint.Command(remedy.Bind(v.PV, claim))
 }
 
-func errNamedInVain(claim *corev1.PersistentVolumeClaim, p PassedOver) error {
+// errNamedInVain is for a claim whose spec.volumeName names an earlier volume that it may not get.
+func errNamedInVain(claim *corev1.PersistentVolumeClaim, passedOver PassedOver) error {
 	deadEnd := noOtherVolume
-	if p.expires() {
-		// The obvious way out is to recreate the PVC, which is all that keeps the volume.
+	if passedOver.expires() {
+		// The user is likely to recreate the PVC, but that PVC is all that keeps the volume.
 		deadEnd += ". Deleting the PVC can erase the data"
 	}
 
-	if DeletionBegun(p.PV) || p.PV.DeletionTimestamp != nil { // The data may be gone, so nobody is told to bind it.
-		p.Reason = BeingDeleted
-		return fmt.Errorf("%s. %s", p, deadEnd)
+	if DeletionBegun(passedOver.PV) || passedOver.PV.DeletionTimestamp != nil {
+		// The data may be gone, so the message does not suggest binding the volume.
+		passedOver.Reason = BeingDeleted
+		return fmt.Errorf("%s. %s", passedOver, deadEnd)
 	}
-	return fmt.Errorf("%s. %s. %s", p, deadEnd, bindAdvice(claim, p.Volume))
+	return fmt.Errorf("%s. %s. %s", passedOver, deadEnd, bindAdvice(claim, passedOver.Volume))
 }
 
 func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {
 	var named []string
 	for _, v := range candidates[:min(len(candidates), maxNamed)] {
-		named = append(named, fmt.Sprintf("%s (created %s)", v.PV.Name, v.PV.CreationTimestamp.UTC().Format(time.RFC3339)))
+		named = append(named, fmt.Sprintf("%s (created %s)",
+			v.PV.Name, v.PV.CreationTimestamp.UTC().Format(time.RFC3339)))
 	}
 	if more := len(candidates) - len(named); more > 0 {
 		named = append(named, fmt.Sprintf("and %d more", more))
 	}
+
 	return fmt.Errorf("several earlier volumes are left, so choose one. Most recently released first: %s. "+
 		"Without Retain, any other is erased when its delay ends, possibly immediately. "+
-		"For each VOLUME that you don't want, %s. %s", strings.Join(named, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
+		"For each VOLUME that you don't want, %s. %s",
+		strings.Join(named, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
 }
 
 // String says why the claim does not get the volume.
 func (p PassedOver) String() string {
-	return fmt.Sprintf("PersistentVolume %s of an earlier PVC of this name is not used: %s", p.PV.Name, reasonTexts[p.Reason])
+	return fmt.Sprintf("PersistentVolume %s of an earlier PVC of this name is not used: %s",
+		p.PV.Name, reasonTexts[p.Reason])
 }
 
-// Warning is String with how long the data is kept, and how to get it. It does not call that data the latest: after an
-// undo by hand, the volume that is passed over is the empty one.
+// Warning is like String, but adds how long the data is kept and how to get it. It does not call
+// that data the latest, because after a manual restore, the volume that is passed over is the empty
+// one.
 func (p PassedOver) Warning() string {
 	if p.Reason == BeingDeleted {
 		return p.String()

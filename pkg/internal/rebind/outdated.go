@@ -7,11 +7,14 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// newestToRead leaves room for a cache that lags, and for releases that are out of order; see mayBeLatest.
+// newestToRead is how many of the most recently released volumes are read from the API server. More
+// than one is needed because the cache may lag, and releases may be out of order; see mayBeLatest.
 const newestToRead = 3
 
-// Outdated returns the names of the cached volumes that needn't be read if LeavesEarlierVolumesAlone is
-// true. An hourly backup leaves hundreds, and the claim is warned of only the latest.
+// Outdated returns the names of the PersistentVolumes of earlier claims with this name that need
+// not be read from the API server. It applies only if LeavesEarlierVolumesAlone is true. An hourly
+// backup that recreates its claim leaves hundreds of volumes, and the claim is warned about only
+// the latest.
 func Outdated(cached Facts) sets.Set[string] {
 	released := slices.DeleteFunc(cached.namesakes(), func(v Volume) bool {
 		return awaitsRelease(v.PV) || v.IsReserved() || v.PV.Spec.ClaimRef.UID == cached.Claim.UID
@@ -22,13 +25,16 @@ func Outdated(cached Facts) sets.Set[string] {
 	for _, v := range released[:max(0, len(released)-newestToRead)] {
 		outdated.Insert(v.PV.Name)
 	}
+	// A volume that the claim is warned about must be read, however old it is.
 	for _, v := range Unexpected(Decide(cached).PassedOver) {
 		outdated.Delete(v.PV.Name)
 	}
 	return outdated
 }
 
-// LeavesEarlierVolumesAlone reports whether the claim neither gets a released volume nor has it marked.
+// LeavesEarlierVolumesAlone reports whether the claim neither gets a released volume nor causes one
+// to be annotated. That holds for a clone, a restore or an import, unless the claim opts out of
+// rebinding, because an opt-out is copied to its earlier volumes.
 func LeavesEarlierVolumesAlone(claim *corev1.PersistentVolumeClaim) bool {
 	return isFilledElsewhere(claim) && !optsOut(claim.Annotations)
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Patch is a JSON merge patch for the version of a PersistentVolume that was judged. The API server refuses it for any
-// other version, so a volume is either given to a claim or marked for its deletion, never both.
+// Patch is a JSON merge patch for a PersistentVolume. It includes the resource version on which the
+// decision was based, and the API server rejects it for any other version. A volume is therefore
+// either given to a recreated claim or marked for deletion, but never both.
 type Patch struct {
 	Metadata patchedMetadata `json:"metadata"`
 	Spec     patchedSpec     `json:"spec,omitzero"`
@@ -18,7 +19,7 @@ type Patch struct {
 
 type patchedMetadata struct {
 	ResourceVersion string             `json:"resourceVersion"`
-	Annotations     map[string]*string `json:"annotations,omitempty"` // A nil value removes one.
+	Annotations     map[string]*string `json:"annotations,omitempty"` // A nil value removes the annotation.
 }
 
 type patchedSpec struct {
@@ -30,23 +31,27 @@ type patchedReference struct {
 	ResourceVersion string    `json:"resourceVersion"`
 }
 
-// BindPatch gives pv to the claim.
+// BindPatch returns the patch that reserves pv for the claim, by writing the claim's UID into
+// claimRef. kube-controller-manager then binds the two.
 func BindPatch(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) Patch {
 	patch := annotate(pv, keepReserved())
 	patch.Spec.ClaimRef = patchedReference{UID: claim.UID, ResourceVersion: claim.ResourceVersion}
 	return patch
 }
 
-// keepReserved removes the annotation with which kube-controller-manager clears claimRef if it has chosen another volume
-// for the claim. Any claim could then take the data.
+// keepReserved returns the change that removes the bound-by-controller annotation. With that
+// annotation, kube-controller-manager clears claimRef if it has chosen another volume for the
+// claim, and any claim could then take the data.
 func keepReserved() map[string]*string {
 	return map[string]*string{storagehelpers.AnnBoundByController: nil}
 }
 
-// OptOutPatch excludes pv, which must have a claimRef, until it is given to another claim. Other releases read it.
+// OptOutPatch returns the patch that excludes pv from rebinding until it is given to another claim.
+// pv must have a claimRef. Other releases of the sidecar read these annotations too.
 func OptOutPatch(pv *corev1.PersistentVolume) Patch {
 	return annotate(pv, map[string]*string{
-		wellknown.AnnRebind: new(Never), wellknown.AnnRebindCopiedFor: new(string(pv.Spec.ClaimRef.UID)),
+		wellknown.AnnRebind:          new(Never),
+		wellknown.AnnRebindCopiedFor: new(string(pv.Spec.ClaimRef.UID)),
 	})
 }
 
@@ -59,10 +64,10 @@ func WithOptOut(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	return excluded
 }
 
-// StaleOptOutPatch removes what OptOutPatch has written, so that a later opt-out of a user counts. It returns false
-// unless pv has been bound again since.
+// StaleOptOutPatch returns the patch that removes the annotations of OptOutPatch, so that a user's
+// later opt-out takes effect. It returns false unless pv has been bound again since.
 func StaleOptOutPatch(pv *corev1.PersistentVolume) (Patch, bool) {
-	// No sidecar may have run while the volume was Bound.
+	// Released counts too, because the sidecar may have been down while the volume was Bound.
 	wasBound := pv.Status.Phase == corev1.VolumeBound || pv.Status.Phase == corev1.VolumeReleased
 	if !wasBound || !hasStaleOptOut(pv) || pv.Spec.ClaimRef.UID == "" {
 		return Patch{}, false
@@ -70,7 +75,8 @@ func StaleOptOutPatch(pv *corev1.PersistentVolume) (Patch, bool) {
 	return annotate(pv, map[string]*string{wellknown.AnnRebind: nil, wellknown.AnnRebindCopiedFor: nil}), true
 }
 
-// MarkPatch says that DeleteVolume is about to be called for pv, which must have a claimRef. Later releases read it.
+// MarkPatch returns the patch that records that DeleteVolume is about to be called for pv, which
+// must have a claimRef. Later releases of the sidecar read this annotation too.
 func MarkPatch(pv *corev1.PersistentVolume) Patch {
 	return annotate(pv, map[string]*string{wellknown.AnnDeletionBegun: new(string(pv.Spec.ClaimRef.UID))})
 }

@@ -12,9 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file says why a claim does not get a volume, and which of those its user must hear of.
-
-// PassedOver is a volume that a claim does not get.
+// PassedOver is a volume that a recreated claim does not get, although it belonged to an earlier
+// claim with the same name.
 type PassedOver struct {
 	Volume
 	Reason Reason
@@ -23,73 +22,84 @@ type PassedOver struct {
 // Reason is why a volume is passed over.
 type Reason int
 
-// The reasons.
 const (
-	// candidate is no reason: the claim may get the volume.
+	// candidate means that there is no reason against the volume, so the claim may get it.
 	candidate Reason = iota
-	// Unprotected: the volume has neither Retain nor a delete delay.
+	// Unprotected means that the volume has neither Retain nor a delete delay, which would keep it
+	// for some time after its release.
 	Unprotected
-	// TooLate: the claim was created after the end of the delay.
+	// TooLate means that the claim was created after the end of the delete delay. It is also used
+	// if the deletion has begun and the claim would not have taken the volume anyway.
 	TooLate
-	// VolumeOptsOut and ClaimOptsOut: that object has the value Never. With the latter, the volume must get it too, or the
-	// next claim would find two volumes.
+	// VolumeOptsOut means that the volume's rebind annotation is Never.
 	VolumeOptsOut
+	// ClaimOptsOut means that the claim's rebind annotation is Never. The annotation must be copied
+	// to the volume, or the next claim would find two volumes.
 	ClaimOptsOut
-	// HasOwnVolume: the claim is of a kind that never gets an earlier volume.
+	// HasOwnVolume means that the claim needs a volume of its own, for example because it is
+	// ephemeral or has a selector, and that its user needs no warning.
 	HasOwnVolume
-	// BeingDeleted: DeleteVolume may have been called, or the PersistentVolume is being deleted.
+	// BeingDeleted means that DeleteVolume may have been called, or that the PersistentVolume is
+	// being deleted.
 	BeingDeleted
-	// OlderThanNamespace: another tenant may have the name of the namespace now.
+	// OlderThanNamespace means that the namespace was recreated, and may belong to another tenant.
 	OlderThanNamespace
-	// FilledElsewhere: the claim is a clone, or is being restored or imported.
+	// FilledElsewhere means that the claim is a clone, or is being restored or imported.
 	FilledElsewhere
-	// BoundElsewhere: Kubernetes has bound the claim to another volume. Only Missed returns it.
+	// BoundElsewhere means that Kubernetes has bound the claim to another volume. Only Missed
+	// returns this reason.
 	BoundElsewhere
 )
 
-// reasonAgainst returns why the claim does not get the volume of an earlier claim of its name.
+// reasonAgainst returns why the claim does not get the volume of an earlier claim with its name, or
+// candidate if it may get it.
 func (f Facts) reasonAgainst(v Volume) Reason {
 	pv := v.PV
-	wanted := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim) && !isFilledElsewhere(f.Claim)
+	wantsEarlier := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim) && !isFilledElsewhere(f.Claim)
 	ofEarlierTenant := !f.isOfThisTenant(v) && !f.changedInThisNamespace(v)
+
 	switch {
 	case Excluded(pv):
 		return VolumeOptsOut
 	case !v.isRetained() && v.Delay.Duration == 0 && v.Delay.Err == nil && !DeletionBegun(pv):
 		return Unprotected
-	case wanted && DeletionBegun(pv):
+	case wantsEarlier && DeletionBegun(pv):
 		return BeingDeleted
 	case DeletionBegun(pv), !v.isRetained() && !f.cameInTime(v):
 		return TooLate
-	case wanted && ofEarlierTenant:
+	case wantsEarlier && ofEarlierTenant:
 		return OlderThanNamespace
 	case ofEarlierTenant && optsOut(f.Claim.Annotations):
-		return HasOwnVolume // Nobody misses it, and this claim has no say about it.
+		// The user does not expect this volume, and the claim's opt-out must not be copied to what
+		// may be another tenant's volume.
+		return HasOwnVolume
 	case optsOut(f.Claim.Annotations):
 		return ClaimOptsOut
-	case wanted && pv.DeletionTimestamp != nil:
+	case wantsEarlier && pv.DeletionTimestamp != nil:
 		return BeingDeleted
 	case needsOwnVolume(f.Claim), pv.DeletionTimestamp != nil:
 		return HasOwnVolume
-	case !wanted:
+	case !wantsEarlier:
 		return FilledElsewhere
 	}
 	return candidate
 }
 
-// isOfThisTenant reports whether the volume is not older than the namespace, or the class does not ask.
+// isOfThisTenant reports whether the volume is not older than the namespace, or the class does not
+// check that.
 func (f Facts) isOfThisTenant(v Volume) bool {
 	return !ChecksNamespace(f.Class) || !v.PV.CreationTimestamp.Time.Before(f.NamespaceCreated)
 }
 
-// changedInThisNamespace reports whether the volume was bound or released since the namespace was created, as after an
-// undo by hand. Timestamps have whole seconds, and a tie counts, because a needless wait loses no data.
+// changedInThisNamespace reports whether the volume was bound or released since the namespace was
+// created, as happens when it is restored manually. Timestamps have whole seconds, and a tie counts
+// as a change, because a needless wait loses no data.
 func (f Facts) changedInThisNamespace(v Volume) bool {
 	return !v.phaseChanged().Before(f.NamespaceCreated)
 }
 
-// cameInTime reports whether the claim was created before the end of the volume's delay. When the sidecar gets to see
-// the claim does not matter.
+// cameInTime reports whether the claim was created before the end of the volume's delete delay. It
+// does not matter when the sidecar first sees the claim.
 func (f Facts) cameInTime(v Volume) bool {
 	delayHasBegun := v.PV.Status.Phase == corev1.VolumeReleased
 	return !delayHasBegun || v.Delay.Holds(f.Claim.CreationTimestamp.Time)
@@ -105,35 +115,42 @@ func compareRelease(a, b Volume) int {
 	case bAwaits && !aAwaits:
 		return -1
 	case a.phaseChanged().Equal(b.phaseChanged()):
-		// Timestamps have whole seconds. The release is usually the last write, so the resource versions tell its order.
+		// Timestamps have whole seconds. The release is usually the last write to a volume, so the
+		// resource versions break the tie.
 		written, _ := resourceversion.CompareResourceVersion(a.PV.ResourceVersion, b.PV.ResourceVersion)
 		return cmp.Or(written, a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time))
 	}
 	return a.phaseChanged().Compare(b.phaseChanged())
 }
 
-// mayBeLatest returns the volume that was released last, and then that of the last claim if it is another one. When
-// claims follow each other quickly, kube-controller-manager can miss a deletion and release an older volume later.
+// mayBeLatest returns the volumes that may have the latest data: the one that was released last,
+// followed by the volume of the most recent claim if that is another one. When claims follow each
+// other quickly, kube-controller-manager can miss a deletion and release an older volume later.
 func mayBeLatest(volumes []Volume) []Volume {
 	if len(volumes) == 0 {
 		return nil
 	}
+
 	releasedLast := slices.MaxFunc(volumes, compareRelease)
 	boundLast := releasedLast
 	for _, v := range volumes {
-		// The caches drop this version, and a patch by hand may leave it out or outdated, so it cannot decide alone.
-		order, err := resourceversion.CompareResourceVersion(v.PV.Spec.ClaimRef.ResourceVersion, boundLast.PV.Spec.ClaimRef.ResourceVersion)
+		// The resource version in claimRef shows which claim was the most recent. It cannot decide
+		// alone, because the caches drop it, and a manual patch may omit it or leave it outdated.
+		order, err := resourceversion.CompareResourceVersion(
+			v.PV.Spec.ClaimRef.ResourceVersion, boundLast.PV.Spec.ClaimRef.ResourceVersion)
 		if err == nil && order > 0 {
 			boundLast = v
 		}
 	}
+
 	if boundLast.PV == releasedLast.PV {
 		return []Volume{releasedLast}
 	}
 	return []Volume{releasedLast, boundLast}
 }
 
-// Unexpected returns the volumes that the user may count on, and so must be warned of.
+// Unexpected returns the passed-over volumes that the user may have expected to get, and so must be
+// warned about.
 func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 	var replaced []Volume
 	for _, v := range volumes {
@@ -143,42 +160,51 @@ func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 		case FilledElsewhere:
 			replaced = append(replaced, v.Volume)
 		case candidate, Unprotected, TooLate, VolumeOptsOut, ClaimOptsOut, HasOwnVolume:
+			// These are ordinary outcomes, which need no warning.
 		}
 	}
-	for _, v := range mayBeLatest(replaced) { // Hourly backups leave dozens.
+
+	// Warn only about the latest volumes, because hourly backups leave dozens.
+	for _, v := range mayBeLatest(replaced) {
 		unexpected = append(unexpected, PassedOver{Volume: v, Reason: FilledElsewhere})
 	}
 	return unexpected
 }
 
-// Missed returns the volumes that a claim must be warned of, now that it is Bound to the PersistentVolume with that name.
-// f.Claim is its last version before that. rebound reports that it has got an earlier volume.
-func Missed(f Facts, boundTo string, rebound bool) []PassedOver {
-	if !Applies(f.Settings, f.Class) {
+// Missed returns the volumes that a claim must be warned about, now that it is Bound to the
+// PersistentVolume boundTo. facts.Claim is the last version of the claim before it was Bound.
+// rebound says whether it has got an earlier volume.
+func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
+	if !Applies(facts.Settings, facts.Class) {
 		return nil
 	}
-	// Kubernetes writes volumeName too, so that no longer shows what the user has asked for.
-	pending := *f.Claim
+
+	// Ignore volumeName. Kubernetes sets it too, so it no longer shows what the user asked for.
+	pending := *facts.Claim
 	pending.Spec.VolumeName = ""
-	f.Claim = &pending
+	facts.Claim = &pending
 
 	var missed []PassedOver
-	for _, v := range f.namesakes() {
-		if v.PV.Name == boundTo || f.isUnused(v.PV) {
+	for _, v := range facts.namesakes() {
+		if v.PV.Name == boundTo || facts.isUnused(v.PV) {
 			continue
 		}
-		switch reason := f.reasonAgainst(v); {
+		switch reason := facts.reasonAgainst(v); {
 		case reason == candidate:
 			missed = append(missed, PassedOver{Volume: v, Reason: BoundElsewhere})
-		case reason == FilledElsewhere, !rebound: // A claim that has its data back does not miss what it could not get.
+		case reason == FilledElsewhere, !rebound:
+			// A claim that has its data back is not warned about other volumes that it could not
+			// get.
 			missed = append(missed, PassedOver{Volume: v, Reason: reason})
 		}
 	}
 	return Unexpected(missed)
 }
 
-// isUnused reports whether pv has no earlier data: it was created for this claim, or only Kubernetes has reserved it.
+// isUnused reports whether pv holds no data of an earlier claim, because it was created for this
+// claim or was reserved for it by Kubernetes alone.
 func (f Facts) isUnused(pv *corev1.PersistentVolume) bool {
-	reservedByKubernetes := pv.Spec.ClaimRef.UID == f.Claim.UID && metav1.HasAnnotation(pv.ObjectMeta, storagehelpers.AnnBoundByController)
+	reservedByKubernetes := pv.Spec.ClaimRef.UID == f.Claim.UID &&
+		metav1.HasAnnotation(pv.ObjectMeta, storagehelpers.AnnBoundByController)
 	return reservedByKubernetes || volume.NamedAfter(pv.Name, f.Claim.UID)
 }

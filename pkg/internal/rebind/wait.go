@@ -9,33 +9,42 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// CacheTrust is how long a claim that waits for kube-controller-manager relies on the caches. A watch can be stuck.
+// CacheTrust is how long the informer caches are trusted while a recreated claim waits for
+// kube-controller-manager to release or bind its earlier volume. After that, the objects are read
+// from the API server again, because a watch can be stuck.
 const CacheTrust = time.Minute
 
-// Reading is the last decision that was made with the objects of the API server. It spares further reads while
-// kube-controller-manager works through its queue.
+// Reading is the last decision about a claim that was based on objects from the API server. It
+// avoids further reads while kube-controller-manager works through its queue.
 type Reading struct {
-	// At is when they were read or, before the first time, when the claim was first seen.
+	// At is when the objects were read or, before the first read, when the claim was first seen.
 	At time.Time
-	// Cached is what the caches showed just before; zero before the first time.
+	// Cached is what the caches showed just before the read. It is zero before the first read.
 	Cached   Facts
 	Decision Decision
 }
 
-// StillWaits returns the wait for kube-controller-manager that the caches show, or false if the API server must be asked.
+// StillWaits reports whether the cached facts show that the claim is still waiting for
+// kube-controller-manager, and if so returns that decision. Otherwise the caller must read from the
+// API server.
 func (r Reading) StillWaits(cached Facts, now time.Time) (Decision, bool) {
 	if now.Sub(r.At) >= CacheTrust {
 		return Decision{}, false
 	}
+
+	// The last decision stands if nothing that it depends on has changed.
 	if r.Cached.Claim != nil && slices.Equal(r.versions(r.Cached), r.versions(cached)) {
 		return r.Decision, r.Decision.Action == AwaitRelease || r.Decision.Action == AwaitBinding
 	}
-	// The caches lack the size and the modes of a volume, and this is the only wait that does not depend on those.
+
+	// The caches lack the size and the modes of a volume, and AwaitRelease is the only wait for
+	// kube-controller-manager that does not depend on those.
 	d := Decide(cached)
 	return d, d.Action == AwaitRelease
 }
 
-// versions returns values that differ if the decision may.
+// versions returns a fingerprint of the class, the claim's opt-out and the volumes of claims with
+// this name. It ignores the writes that bind the reserved volume, which don't affect the decision.
 func (r Reading) versions(f Facts) []string {
 	versions := []string{f.Class.ResourceVersion, f.Claim.Annotations[wellknown.AnnRebind]}
 	for _, v := range f.namesakes() {
