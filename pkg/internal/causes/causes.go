@@ -24,39 +24,47 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// readTimeout keeps a request without an answer from blocking the polls of other objects.
+// readTimeout keeps a request that hangs from blocking the polls of other objects.
 const readTimeout = 10 * time.Second
 
 // Config describes a Waker. All fields are required.
 type Config struct {
-	// Reader has the caches and settings. Its clients are not used.
+	// Reader provides the caches and settings. Its clients are not used.
 	Reader *lookup.Reader
-	// Snapshots reads snapshots. Its rate limit paces the polls, and should not be that of provisioning.
+	// Snapshots reads VolumeSnapshots and their contents. Its rate limit paces the polls, and
+	// should be separate from the one for provisioning.
 	Snapshots snapclientset.Interface
-	// Client reads VolumeAttributesClasses and Secrets. The same holds for its rate limit.
+	// Client reads VolumeAttributesClasses and Secrets. It should have a separate rate limit too.
 	Client kubernetes.Interface
-	// Waits reports whether a claim still waits for a volume. Others are forgotten.
+	// Waits reports whether a claim still waits for a volume. A claim that doesn't is forgotten.
 	Waits func(claim types.UID) bool
-	// FailingSince returns when a claim began to fail; zero if it doesn't.
+	// FailingSince returns when a claim began to fail, or the zero time if it isn't failing.
 	FailingSince func(claim types.UID) time.Time
-	// Wake queues a claim.
+	// Wake adds a claim to the provisioner's workqueue.
 	Wake func(claim types.UID)
 }
 
-// CachedTopologies is a lookup.Topologies that can answer without requests. With any other, a claim that waits for the
-// topology of a node is retried only after its backoff.
+// CachedTopologies is a lookup.Topologies that can tell from its caches whether a topology
+// requirement can be computed. With any other implementation, a claim that waits for the topology
+// of a node is retried only after its backoff.
 type CachedTopologies interface {
 	CanRequire(r topology.Request) bool
 }
 
-// Waker knows what claims wait for. It is safe for concurrent use.
+// Waker polls the objects that failed claims are waiting for, such as a snapshot that isn't ready,
+// and queues those claims once the object is ready. It is safe for concurrent use.
 type Waker struct {
 	cfg Config
-	// Causes in the caches have their own poller, so that they never wait for a request.
-	cached, snapshots, attributes, secrets *poller
+	// cached polls what the informer caches can show: topologies, ReferenceGrants and the sources
+	// of clones. It is separate so that these polls never wait for a request to the API server.
+	cached *poller
+	// The other pollers read VolumeSnapshots, VolumeAttributesClasses and Secrets.
+	snapshots  *poller
+	attributes *poller
+	secrets    *poller
 }
 
-// New returns a Waker. It wakes no claim before Run.
+// New returns a Waker, which does not poll until Run is called.
 func New(cfg Config) *Waker {
 	return &Waker{
 		cfg:        cfg,
@@ -76,41 +84,49 @@ func (w *Waker) Run(ctx context.Context) {
 	running.Wait()
 }
 
-// Observe takes the input and the error of provisioning.MakePlan. They replace what the claim has waited for.
+// Observe takes the input and the error of provisioning.MakePlan, and starts polling the object
+// that the claim is waiting for, if any. That replaces the claim's earlier wait, except one for a
+// Secret.
 //
-// A claim waits only for a condition that is false in its facts. One that fails although its source is ready would
-// otherwise be retried at each poll.
-func (w *Waker) Observe(f provisioning.Facts, err error) {
-	w.cached.forget(f.Claim.UID)
-	w.snapshots.forget(f.Claim.UID)
-	w.attributes.forget(f.Claim.UID)
+// A claim waits only for a condition that is false in its facts. Otherwise a claim that fails
+// although its source is ready would be retried at each poll.
+func (w *Waker) Observe(facts provisioning.Facts, err error) {
+	w.cached.forget(facts.Claim.UID)
+	w.snapshots.forget(facts.Claim.UID)
+	w.attributes.forget(facts.Claim.UID)
 	if err == nil {
 		return
 	}
+
 	switch reason := provisioning.ReasonOf(err); {
 	case reason == provisioning.ReasonTopology:
-		w.awaitTopology(f)
-	case reason == provisioning.ReasonAttributes && (f.VACErr == nil || apierrors.IsNotFound(f.VACErr)):
-		w.awaitAttributesClass(f.Claim) // it is missing, or of another driver
-	case reason != provisioning.ReasonSource, f.SourceErr != nil:
-	case !f.Granted:
-		w.awaitGrant(f.Claim, f.Source)
-	case f.Source.Kind == source.Claim && !claimReady(f.SourceClaim):
-		w.awaitClaim(f.Claim, f.Source)
-	case apierrors.IsForbidden(f.ContentErr), errors.Is(f.ContentErr, source.ErrSnapshotsNotServed):
-		// Polls would be refused, too.
-	case f.Source.Kind == source.Snapshot && (!snapshotReady(f.Snapshot) || !contentReady(f.Content)):
-		w.awaitSnapshot(f.Claim, f.Source)
+		w.awaitTopology(facts)
+	case reason == provisioning.ReasonAttributes && (facts.VACErr == nil || apierrors.IsNotFound(facts.VACErr)):
+		// The VolumeAttributesClass is missing, or belongs to another driver.
+		w.awaitAttributesClass(facts.Claim)
+	case reason != provisioning.ReasonSource, facts.SourceErr != nil:
+		// There is nothing to poll: the failure isn't about the data source, or the claim's
+		// reference to it is invalid. The remaining cases are about a valid reference.
+	case !facts.Granted:
+		w.awaitGrant(facts.Claim, facts.Source)
+	case facts.Source.Kind == source.Claim && !claimReady(facts.SourceClaim):
+		w.awaitClaim(facts.Claim, facts.Source)
+	case apierrors.IsForbidden(facts.ContentErr), errors.Is(facts.ContentErr, source.ErrSnapshotsNotServed):
+		// Polls would fail in the same way, so the claim is left to its backoff.
+	case facts.Source.Kind == source.Snapshot && (!snapshotReady(facts.Snapshot) || !contentReady(facts.Content)):
+		w.awaitSnapshot(facts.Claim, facts.Source)
 	}
 }
 
-func (w *Waker) awaitTopology(f provisioning.Facts) {
+func (w *Waker) awaitTopology(facts provisioning.Facts) {
 	topologies, ok := w.cfg.Reader.Topologies.(CachedTopologies)
 	if !ok {
 		return
 	}
-	request := w.cfg.Reader.Settings.TopologyRequest(f.Claim, f.Translated, provisioning.Placement{Node: f.SelectedNode})
-	w.cached.await(f.Claim.UID, key{node: f.SelectedNode, class: f.Class.Name, classVersion: f.Class.ResourceVersion},
+	request := w.cfg.Reader.Settings.TopologyRequest(facts.Claim, facts.Translated,
+		provisioning.Placement{Node: facts.SelectedNode})
+	w.cached.await(facts.Claim.UID,
+		key{node: facts.SelectedNode, class: facts.Class.Name, classVersion: facts.Class.ResourceVersion},
 		func(context.Context) bool { return topologies.CanRequire(request) })
 }
 
@@ -131,8 +147,10 @@ func (w *Waker) awaitClaim(claim *corev1.PersistentVolumeClaim, ref source.Refer
 func (w *Waker) awaitSnapshot(claim *corev1.PersistentVolumeClaim, ref source.Reference) {
 	w.snapshots.await(claim.UID, key{source: ref}, func(ctx context.Context) bool {
 		ready, err := w.readSnapshot(ctx, ref)
-		if err != nil { // the retries of the claim report it
-			klog.FromContext(ctx).V(5).Info("Cannot poll the snapshot", "VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
+		if err != nil {
+			// Logging is enough, because the claim's own retries report the error.
+			klog.FromContext(ctx).V(5).Info("Cannot poll the snapshot",
+				"VolumeSnapshot", klog.KRef(ref.Namespace, ref.Name), "err", err)
 		}
 		return ready
 	})
@@ -144,20 +162,24 @@ func (w *Waker) awaitAttributesClass(claim *corev1.PersistentVolumeClaim) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		class, err := attributesclass.Get(ctx, w.cfg.Client, name)
-		return err == nil && class.DriverName == w.cfg.Reader.Settings.Driver // the retries of the claim report errors
+		// An error is ignored here, because the claim's own retries report it.
+		return err == nil && class.DriverName == w.cfg.Reader.Settings.Driver
 	})
 }
 
-// readSnapshot reads whether a snapshot and its content are ready.
+// readSnapshot reads a snapshot and its content from the API server, and reports whether both are
+// ready.
 func (w *Waker) readSnapshot(ctx context.Context, ref source.Reference) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
+
 	client := w.cfg.Snapshots.SnapshotV1()
 	snapshot, err := client.VolumeSnapshots(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	if err != nil || !snapshotReady(snapshot) {
 		return false, err
 	}
-	content, err := client.VolumeSnapshotContents().Get(ctx, *snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{})
+	content, err := client.VolumeSnapshotContents().Get(
+		ctx, *snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{})
 	return err == nil && contentReady(content), err
 }
 

@@ -1,7 +1,10 @@
-// Package causes wakes a claim when the object that it waits for is ready: the topology of a node, a snapshot, the
-// source of a clone, a ReferenceGrant, a VolumeAttributesClass, or a corrected Secret. It only shortens waits: each
-// claim is also retried with its backoff.
+// Package causes retries a PersistentVolumeClaim early when the cause of its failure is gone. A
+// cause is an object that the claim waits for: the topology of a node, a snapshot, the source of a
+// clone, a ReferenceGrant, a VolumeAttributesClass, or a corrected Secret. To wake a claim is to
+// add it to the provisioner's workqueue. That only shortens waits, because each claim is also
+// retried with its usual backoff.
 //
-// A cause is polled once for all its claims. Unlike an event, a poll cannot miss a change between the attempt of a
-// claim and the start of its wait, and it needs no right that the attempt does not need.
+// Each cause is polled once for all of its claims. Unlike a watch event, a poll cannot miss a
+// change between a claim's failed attempt and the start of its wait. It also needs no permissions
+// beyond those of the attempt.
 package causes

@@ -13,50 +13,67 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// oldAfter is the age from which a cause may be polled less often: it is probably a mistake that stays.
+// oldAfter is how long claims can wait for a condition before it counts as old, and may be polled
+// less often. Such a long wait is probably due to a mistake that nobody is correcting.
 const oldAfter = time.Hour
 
-// pace says how often causes are polled.
+// pace says how often a poller checks its causes, which are the conditions that claims wait for.
 type pace struct {
-	// pause is the time between two rounds.
-	pause time.Duration
-	// old is the shortest time between two polls of an old cause.
-	old time.Duration
-	// newest, if not zero, limits a round to that many causes: those that have last gained a claim.
-	newest int
+	// betweenRounds is the pause before each round of polls.
+	betweenRounds time.Duration
+	// betweenOldPolls is the shortest time between two polls of a cause that is older than oldAfter.
+	betweenOldPolls time.Duration
+	// maxPerRound, unless it is zero, limits a round to that many causes. Those that have most
+	// recently gained a claim are chosen.
+	maxPerRound int
 }
 
 var (
-	cachePace   = pace{pause: time.Second, old: 5 * time.Second}
-	requestPace = pace{pause: 3 * time.Second, old: 30 * time.Second}
+	// cachePace is for polls that only look at informer caches.
+	cachePace = pace{betweenRounds: time.Second, betweenOldPolls: 5 * time.Second}
+	// requestPace is for polls that send requests to the API server.
+	requestPace = pace{betweenRounds: 3 * time.Second, betweenOldPolls: 30 * time.Second}
 )
 
-// key identifies a cause. Claims with equal keys wait for the same condition.
+// key identifies a cause. Claims with equal keys wait for the same condition. Each kind of cause
+// sets only the fields that it needs.
 type key struct {
+	// source is the data source that must become ready, or needs a ReferenceGrant.
 	source source.Reference
 	// grantee is the namespace that needs a ReferenceGrant for the source.
 	grantee string
-	// These identify a topology requirement; class alone a VolumeAttributesClass.
-	node, class, classVersion string
-	// secret is expected to get other data than that with the digest.
+	// node is the selected node of a claim that waits for its topology requirement.
+	node string
+	// class is the StorageClass of such a claim or, on its own, an awaited VolumeAttributesClass.
+	class string
+	// classVersion is the resource version of that StorageClass.
+	classVersion string
+	// secret is a Secret that must be created or changed.
 	secret corev1.SecretReference
+	// digest identifies the data that the Secret had when the claim failed.
 	digest secretDigest
 }
 
 // cause is a condition with the claims that wait for it.
 type cause struct {
-	ready         func(context.Context) bool
-	claims        sets.Set[types.UID]
-	since, polled time.Time
+	ready  func(context.Context) bool
+	claims sets.Set[types.UID]
+	// awaitedAt is when a claim began to wait for the cause. It is the time of the first claim,
+	// unless the pace has a maxPerRound, in which case each additional claim renews it.
+	awaitedAt time.Time
+	// polledAt is when a round last considered the cause for a poll.
+	polledAt time.Time
 }
 
-// poller checks its causes one after the other, in rounds. It has no timer while there are none.
+// poller checks its causes one after the other, in rounds, and wakes the claims of those that are
+// ready. It runs no timer while it has no causes.
 type poller struct {
-	pace  pace
+	pace pace
+	// waits and wake come from Config.Waits and Config.Wake.
 	waits func(claim types.UID) bool
 	wake  func(claim types.UID)
-	// work is signalled when another round is needed.
-	work chan struct{}
+	// roundRequested holds a value when another round is needed.
+	roundRequested chan struct{}
 
 	mu      sync.Mutex
 	causes  map[key]*cause
@@ -65,31 +82,38 @@ type poller struct {
 
 func newPoller(cfg Config, pace pace) *poller {
 	return &poller{
-		pace: pace, waits: cfg.Waits, wake: cfg.Wake, work: make(chan struct{}, 1),
-		causes: map[key]*cause{}, byClaim: map[types.UID]*cause{},
+		pace:           pace,
+		waits:          cfg.Waits,
+		wake:           cfg.Wake,
+		roundRequested: make(chan struct{}, 1),
+		causes:         map[key]*cause{},
+		byClaim:        map[types.UID]*cause{},
 	}
 }
 
-// await wakes the claim once, when ready returns true. That replaces what the claim has waited for.
-func (p *poller) await(claim types.UID, k key, ready func(context.Context) bool) {
+// await arranges for the claim to be woken once, when ready returns true. It replaces any earlier
+// wait of the claim in this poller.
+func (p *poller) await(claim types.UID, causeKey key, ready func(context.Context) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	c := p.causes[k]
-	if c == nil {
-		c = &cause{ready: ready, claims: sets.New[types.UID](), since: time.Now()}
-		p.causes[k] = c
+
+	awaited := p.causes[causeKey]
+	if awaited == nil {
+		awaited = &cause{ready: ready, claims: sets.New[types.UID](), awaitedAt: time.Now()}
+		p.causes[causeKey] = awaited
 	}
-	if p.pace.newest > 0 && !c.claims.Has(claim) {
-		c.since = time.Now()
+	if p.pace.maxPerRound > 0 && !awaited.claims.Has(claim) {
+		awaited.awaitedAt = time.Now()
 	}
 
 	p.forgetLocked(claim)
-	c.claims.Insert(claim)
-	p.byClaim[claim] = c
+	awaited.claims.Insert(claim)
+	p.byClaim[claim] = awaited
 	p.requestRound()
 }
 
-// forget ends the wait of a claim. Its cause stays until the next round, and so keeps its age across a retry.
+// forget ends the wait of a claim. The cause stays until the next round, so that it keeps its age
+// if the claim is retried and waits for it again.
 func (p *poller) forget(claim types.UID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -105,13 +129,14 @@ func (p *poller) forgetLocked(claim types.UID) {
 
 func (p *poller) requestRound() {
 	select {
-	case p.work <- struct{}{}:
+	case p.roundRequested <- struct{}{}:
 	default:
+		// A round has been requested already.
 	}
 }
 
 func (p *poller) run(ctx context.Context) {
-	for receive(ctx, p.work) && receive(ctx, time.After(p.pace.pause)) {
+	for receive(ctx, p.roundRequested) && receive(ctx, time.After(p.pace.betweenRounds)) {
 		for _, c := range p.beginRound(time.Now()) {
 			if ctx.Err() == nil && c.ready(ctx) {
 				for _, claim := range p.takeClaims(c) {
@@ -132,35 +157,40 @@ func receive[T any](ctx context.Context, values <-chan T) bool {
 	}
 }
 
-// beginRound drops what nobody waits for, and returns the causes that are due, the newest first.
+// beginRound returns the causes to poll in this round, the newest first. Along the way, it drops
+// the claims that have stopped waiting, and the causes that have no claims left.
 func (p *poller) beginRound(now time.Time) []*cause {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var due []*cause
-	for k, c := range p.causes {
-		if now.Sub(c.since) > oldAfter && now.Sub(c.polled) < p.pace.old {
+
+	var toPoll []*cause
+	for causeKey, awaited := range p.causes {
+		if now.Sub(awaited.awaitedAt) > oldAfter && now.Sub(awaited.polledAt) < p.pace.betweenOldPolls {
 			continue
 		}
-		for claim := range c.claims {
+
+		for claim := range awaited.claims {
 			if !p.waits(claim) {
 				p.forgetLocked(claim)
 			}
 		}
-		if len(c.claims) == 0 {
-			delete(p.causes, k)
+		if len(awaited.claims) == 0 {
+			delete(p.causes, causeKey)
 			continue
 		}
-		c.polled = now
-		due = append(due, c)
+		awaited.polledAt = now
+		toPoll = append(toPoll, awaited)
 	}
+
 	if len(p.causes) > 0 {
 		p.requestRound()
 	}
-	slices.SortFunc(due, func(a, b *cause) int { return b.since.Compare(a.since) })
-	if p.pace.newest > 0 {
-		return due[:min(len(due), p.pace.newest)]
+
+	slices.SortFunc(toPoll, func(a, b *cause) int { return b.awaitedAt.Compare(a.awaitedAt) })
+	if p.pace.maxPerRound > 0 {
+		return toPoll[:min(len(toPoll), p.pace.maxPerRound)]
 	}
-	return due
+	return toPoll
 }
 
 // takeClaims ends the waits for a cause, and returns their claims.

@@ -13,26 +13,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Any failure might be caused by the Secret, and each claim can have its own. Reads of Secrets are
-// also audited, so these polls are few, and end.
-var secretPace = pace{pause: 20 * time.Second, newest: 5}
+// secretPace is the pace for polling provisioner Secrets. It is slow and limited, because any
+// failed CreateVolume call might be due to the Secret, each claim can have its own Secret, and
+// reads of Secrets are audited.
+var secretPace = pace{betweenRounds: 20 * time.Second, maxPerRound: 5}
 
+// newSecretPoller returns a poller that gives up on a claim once it has been failing for oldAfter.
 func newSecretPoller(cfg Config) *poller {
 	p := newPoller(cfg, secretPace)
-	p.waits = func(claim types.UID) bool { return cfg.Waits(claim) && time.Since(cfg.FailingSince(claim)) < oldAfter }
+	p.waits = func(claim types.UID) bool {
+		return cfg.Waits(claim) && time.Since(cfg.FailingSince(claim)) < oldAfter
+	}
 	return p
 }
 
-// AwaitSecret wakes the claim of a failed attempt when its provisioner Secret is created or gets other
-// data. used and readErr are the result of reading it for that attempt.
+// AwaitSecret queues the claim of a failed attempt again when its provisioner Secret is created or
+// its data changes. used and readErr are the results of reading the Secret for that attempt.
 func (w *Waker) AwaitSecret(plan *provisioning.Plan, used *corev1.Secret, readErr error) {
 	ref := plan.Secrets.Provisioner
-	onEveryNode := w.cfg.Reader.Node != "" // Thousands of instances might poll.
+	// With --node-deployment, thousands of sidecars might poll, so none does.
+	onEveryNode := w.cfg.Reader.Node != ""
 	switch {
 	case ref == nil, onEveryNode, apierrors.IsForbidden(readErr):
 		w.secrets.forget(plan.Claim.UID)
 		return
-	case readErr != nil && !apierrors.IsNotFound(readErr): // That says nothing about the Secret.
+	case readErr != nil && !apierrors.IsNotFound(readErr):
+		// Such an error says nothing about the Secret, so any earlier wait continues.
 		return
 	}
 
@@ -42,14 +48,16 @@ func (w *Waker) AwaitSecret(plan *provisioning.Plan, used *corev1.Secret, readEr
 		defer cancel()
 		secret, err := cluster.GetSecret(ctx, w.cfg.Client, ref.Namespace, ref.Name)
 		if err != nil {
-			return apierrors.IsForbidden(err) // That ends the polls, and the claim's own read reports it.
+			// If the read is forbidden, wake the claim. That ends the polls, and the claim's own
+			// read reports the error.
+			return apierrors.IsForbidden(err)
 		}
 		return digestOf(secret) != known
 	})
 }
 
-// secretDigest stands for the data of a Secret, and is zero for a missing one. The resource version
-// wouldn't do, because a controller that keeps updating the metadata would cause needless calls.
+// secretDigest is a hash of a Secret's data, and is zero for a missing Secret. Comparing resource
+// versions instead would cause needless calls if a controller kept updating the metadata.
 type secretDigest [sha256.Size]byte
 
 func digestOf(secret *corev1.Secret) secretDigest {
