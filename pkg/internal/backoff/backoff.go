@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Delay returns start, doubled n times, and at most limit. n may be as large as an int.
+// Delay returns start doubled n times, but at most limit. It does not overflow, however large n is.
 func Delay(start, limit time.Duration, n int) time.Duration {
 	return Scale(start, limit, math.Ldexp(1, min(n, 64)))
 }
 
-// Scale returns a multiple of start, at most limit. The multiple may be infinite.
+// Scale returns start times multiple, but at most limit. multiple may be infinite.
 func Scale(start, limit time.Duration, multiple float64) time.Duration {
 	if scaled := multiple * float64(start); scaled < float64(limit) {
 		return time.Duration(scaled)
@@ -18,11 +18,13 @@ func Scale(start, limit time.Duration, multiple float64) time.Duration {
 	return limit
 }
 
-// maxPause limits the pause after an infeasible request, because the cause may be fixed in the storage system, where the
-// sidecar cannot see it. external-provisioner pauses for the same time.
+// maxPause limits the result of Pause. The cause may be fixed in the storage system, where the
+// sidecar cannot see it, so the request must still be retried. external-provisioner pauses for the
+// same time.
 const maxPause = 5 * time.Minute
 
-// Pause returns the pause after an infeasible request, given the longest delay of other retries.
+// Pause returns how long to wait after the driver has rejected a request as infeasible, which means
+// that repeating it unchanged is unlikely to help. retryMax is the longest delay of other retries.
 func Pause(retryMax time.Duration) time.Duration { return min(retryMax, maxPause) }
 
 // These are the defaults of --retry-interval-start and --retry-interval-max.

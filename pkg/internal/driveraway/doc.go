@@ -1,3 +1,4 @@
-// Package driveraway records events on claims while the CSI driver is not connected. Without them these claims would have no event, because
-// their provisioning does not begin before the driver is connected.
+// Package driveraway records Warning events on waiting PersistentVolumeClaims while the CSI driver
+// is not connected. These claims would otherwise have no event from the sidecar, because
+// provisioning does not begin until the driver is connected.
 package driveraway

@@ -1,8 +1,8 @@
 // Package host lets a test run the sidecar or a command without the operating system, whose sockets,
 // locks and signals don't work in simulated time.
 //
-// The replacement travels in the context, so that each of several sidecars in a process has its own,
-// and the public packages need no name for it. Only tests ever set it.
+// A Simulation is passed in the context, so that each of several sidecars in one test has its own,
+// and the public packages need no parameter for it. Only tests set it.
 package host
 
 import (
@@ -11,16 +11,18 @@ import (
 	"net/http"
 )
 
-// Simulation replaces the surroundings of one process. Such a process handles no signals, and leaves
-// the Go runtime alone.
+// Simulation replaces the connections and the identity of one process. A simulated process handles
+// no signals, and does not change the settings of the Go runtime.
 type Simulation struct {
 	// API answers the requests to the API server.
 	API http.RoundTripper
 	// DialDriver connects to the driver's socket.
 	DialDriver func(ctx context.Context) (net.Conn, error)
-	// Holder replaces the identity that depends on the process lock.
+	// Holder replaces the process's identity in Leases, which normally depends on a lock of the
+	// operating system.
 	Holder Holder
-	// Wired gets the parts of a sidecar, so that a test can see what they remember.
+	// Wired is called with the components of a sidecar once they are assembled, so that a test can
+	// inspect their state.
 	Wired func(parts ...any)
 }
 

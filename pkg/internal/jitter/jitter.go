@@ -10,13 +10,14 @@ import (
 
 var disabled atomic.Bool
 
-// Disable turns jitter off for the process. It is for TestMain.
+// Disable makes Around return exact delays in the whole process. It is meant for TestMain.
 func Disable() { disabled.Store(true) }
 
-// seeded, if set, replaces the random numbers of the process.
+// seeded, if set, is the source of random numbers. It returns a number from 0 to n-1.
 var seeded atomic.Pointer[func(n int64) int64]
 
-// Seed turns on repeatable jitter until restore is called, even after Disable. It is for a test that runs alone.
+// Seed makes the delays random but repeatable until restore is called, even after Disable. It
+// affects the whole process, so the test that calls it must run alone.
 func Seed(seed uint64) (restore func()) {
 	var mu sync.Mutex
 	source := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // jitter needs no secure random numbers
@@ -28,7 +29,8 @@ func Seed(seed uint64) (restore func()) {
 	return func() { seeded.Store(nil) }
 }
 
-// Around returns a random delay from shortest to longest. After Disable it returns exact.
+// Around returns a random delay from shortest to longest, inclusive. After Disable it returns exact
+// instead, unless Seed is in effect.
 func Around(exact, shortest, longest time.Duration) time.Duration {
 	if disabled.Load() && seeded.Load() == nil {
 		return exact
@@ -36,10 +38,11 @@ func Around(exact, shortest, longest time.Duration) time.Duration {
 	return Between(shortest, longest)
 }
 
-// Between returns a random delay from shortest to longest, even after Disable. It spreads work over time.
+// Between returns a random delay from shortest to longest, inclusive, even after Disable. Use it to
+// spread work over time.
 func Between(shortest, longest time.Duration) time.Duration {
-	if below := seeded.Load(); below != nil {
-		return shortest + time.Duration((*below)(int64(longest-shortest+1)))
+	if randomBelow := seeded.Load(); randomBelow != nil {
+		return shortest + time.Duration((*randomBelow)(int64(longest-shortest+1)))
 	}
 	return shortest + rand.N(longest-shortest+1) //nolint:gosec // jitter needs no secure random numbers
 }

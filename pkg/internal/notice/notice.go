@@ -1,5 +1,6 @@
-// Package notice writes and recognizes the beginnings of the event messages that the sidecar records
-// for the kubectl plugin. The reasons of these events can't tell, because other events have them too.
+// Package notice formats and parses the messages of the Kubernetes events that the sidecar records
+// and the kubectl plugin reads. The plugin must recognize these events by how their messages begin,
+// because other events have the same reasons.
 package notice
 
 import (
@@ -8,10 +9,10 @@ import (
 	"strings"
 )
 
-// combined is what client-go puts before the message if an object has many similar events.
-const combined = "(combined from similar events): "
+// combinedPrefix is what client-go puts before the message if an object has many similar events.
+const combinedPrefix = "(combined from similar events): "
 
-// Report says that a volume may have been left behind in the storage system.
+// Report tells an administrator that a volume may have been left behind in the storage system.
 type Report struct {
 	// Reason is a provisioning.ReportReason.
 	Reason string
@@ -32,7 +33,7 @@ func (r Report) String() string {
 func (r Report) WithClaim(namespace, name string, maxBytes int) Report {
 	named := r
 	named.Text = fmt.Sprintf("This concerns PVC %s/%s. %s", namespace, name, r.Text)
-	if len(combined)+len(named.String()) > maxBytes {
+	if len(combinedPrefix)+len(named.String()) > maxBytes {
 		return r
 	}
 	return named
@@ -40,20 +41,23 @@ func (r Report) WithClaim(namespace, name string, maxBytes int) Report {
 
 var reportPattern = regexp.MustCompile(`(?s)^Report \((\w+)\) for ([\w.-]+) of ([\w.-]+): (.*)`)
 
-// ParseReport undoes Report.String. It returns false for any other message.
+// ParseReport parses a message that Report.String has produced. It returns false for any other
+// message.
 func ParseReport(message string) (Report, bool) {
-	match := reportPattern.FindStringSubmatch(strings.TrimPrefix(message, combined))
+	match := reportPattern.FindStringSubmatch(strings.TrimPrefix(message, combinedPrefix))
 	if match == nil {
 		return Report{}, false
 	}
 	return Report{Reason: match[1], Volume: match[2], Driver: match[3], Text: match[4]}, true
 }
 
-// Failure returns the message for the failure of an operation that is recorded on its Lease. It names
-// the volume, because a Lease is reused, and keeps the events of its earlier operations.
+// Failure returns the message for an event about a failed attempt to provision a volume. The event
+// is recorded on the Lease in which the sidecar tracks that work. The message names the volume,
+// because a Lease is reused for other volumes, and keeps their events.
 func Failure(volume, cause string) string { return "Cannot finish volume " + volume + ": " + cause }
 
-// ParseFailure undoes Failure. It returns false for any other message, and for another volume.
+// ParseFailure returns the cause in a message that Failure has produced for the volume. found is
+// false for any other message.
 func ParseFailure(volume, message string) (cause string, found bool) {
-	return strings.CutPrefix(strings.TrimPrefix(message, combined), Failure(volume, ""))
+	return strings.CutPrefix(strings.TrimPrefix(message, combinedPrefix), Failure(volume, ""))
 }

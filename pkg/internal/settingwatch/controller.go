@@ -22,10 +22,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Reason is that of the events.
+// Reason is the reason of the Warning events about mistakes in the sidecar's settings on a
+// StorageClass or a claim, such as a misspelled annotation.
 const Reason = "InvalidSetting"
 
-// Cache has the watched objects; see cluster.Informers.
+// Cache provides the watched objects, and notifies the controller of their changes.
+// cluster.Informers implements it.
 type Cache interface {
 	Class(name string) *storagev1.StorageClass
 	Classes() []*storagev1.StorageClass
@@ -38,23 +40,29 @@ type Cache interface {
 type Config struct {
 	Settings provisioning.Settings
 	Cache    Cache
-	// Recorder must have the same component in all processes. Then other nodes and later leaders only raise the count of
-	// an event.
+	// Recorder must use the same component in all processes, so that other nodes and later leaders
+	// only raise the count of an existing event.
 	Recorder record.EventRecorder
-	// Node and Spread are set in node deployment, where all nodes see the change of a class at the same moment. Each
-	// waits for a random part of Spread.
-	Node   string
+	// Node is the name of this process's node with --node-deployment, and is empty otherwise. If it
+	// is set, only the claims that select this node are checked.
+	Node string
+	// Spread is the longest random delay before the classes are checked. It is set with
+	// --node-deployment, where all nodes see a change to a class at the same moment.
 	Spread time.Duration
 }
 
-// Controller records the events. Use New to create one.
+// Controller records a Warning on each StorageClass and pending claim of the driver whose settings
+// have mistakes. Use New to create one.
 type Controller struct {
-	cfg          Config
+	cfg Config
+	// classChanged holds a value when Run must check the classes again.
 	classChanged chan struct{}
 
-	mu      sync.Mutex
+	mu sync.Mutex
+	// running is true during Run. The event handlers are called at other times too, but record no
+	// events then.
 	running bool
-	// told has the last message of each object that has mistakes.
+	// told has the last message that was recorded for each object that has mistakes.
 	told map[types.UID]string
 }
 
@@ -70,20 +78,25 @@ func New(cfg Config) (*Controller, error) {
 func (c *Controller) Run(stop, _ context.Context) error {
 	c.setRunning(true)
 	defer c.setRunning(false)
+
+	// Check the claims that appeared while the controller was not running.
 	for _, claim := range c.cfg.Cache.UnboundClaims() {
 		c.onClaim(nil, claim)
 	}
+
 	for {
 		select {
 		case <-stop.Done():
 			return nil
 		case <-time.After(jitter.Around(0, 0, c.cfg.Spread)):
 		}
+
 		for _, class := range c.cfg.Cache.Classes() {
 			if c.cfg.Settings.Serves(class.Provisioner) {
-				c.tell(class, retention.ClassMistakes(class, &c.cfg.Settings.DeleteDelay))
+				c.warnOnce(class, retention.ClassMistakes(class, &c.cfg.Settings.DeleteDelay))
 			}
 		}
+
 		select {
 		case <-stop.Done():
 			return nil
@@ -100,7 +113,7 @@ func (c *Controller) setRunning(running bool) {
 
 func (c *Controller) onClass(old, class *storagev1.StorageClass) {
 	if old != nil && (class == nil || class.UID != old.UID) {
-		c.tell(old, nil)
+		c.warnOnce(old, nil) // Forget the old object.
 	}
 	select {
 	case c.classChanged <- struct{}{}:
@@ -111,20 +124,23 @@ func (c *Controller) onClass(old, class *storagev1.StorageClass) {
 func (c *Controller) onClaim(old, claim *corev1.PersistentVolumeClaim) {
 	isPending := claim != nil && claim.Spec.VolumeName == ""
 	if old != nil && (!isPending || claim.UID != old.UID) {
-		c.tell(old, nil)
+		c.warnOnce(old, nil) // Forget the old object.
 	}
+
 	if !isPending || !c.cfg.Settings.Serves(volume.Provisioner(claim)) {
 		return
 	}
 	if c.cfg.Node == "" || c.cfg.Node == volume.SelectedNode(claim) {
-		c.tell(claim, retention.ClaimMistakes(claim, c.cfg.Cache.Class(volume.ClassName(claim))))
+		c.warnOnce(claim, retention.ClaimMistakes(claim, c.cfg.Cache.Class(volume.ClassName(claim))))
 	}
 }
 
-// tell records the mistakes of an object unless it has done so. Without any it forgets the object.
-func (c *Controller) tell(object events.Object, mistakes []string) {
+// warnOnce records a Warning with the mistakes of an object, unless its last Warning said the same.
+// If there are no mistakes, it forgets the object.
+func (c *Controller) warnOnce(object events.Object, mistakes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(mistakes) == 0 {
 		delete(c.told, object.GetUID())
 		return
@@ -135,16 +151,18 @@ func (c *Controller) tell(object events.Object, mistakes []string) {
 	}
 }
 
-// summarize joins as many mistakes as fit into an event. It cuts none, because each may end with the danger of its correction.
+// summarize joins as many mistakes as fit into an event, but at least one. It doesn't truncate a
+// mistake, because the text may end with a warning that the correction can erase data.
 func summarize(mistakes []string) string {
 	const (
-		room      = 900
+		maxBytes  = 900
 		separator = ". Also, "
 	)
 	shown := 1
-	for shown < len(mistakes) && len(strings.Join(mistakes[:shown+1], separator)) <= room {
+	for shown < len(mistakes) && len(strings.Join(mistakes[:shown+1], separator)) <= maxBytes {
 		shown++
 	}
+
 	message := strings.Join(mistakes[:shown], separator)
 	if shown < len(mistakes) {
 		message += fmt.Sprintf(". To see %d more, run: %s", len(mistakes)-shown, hint.Plugin("status"))
