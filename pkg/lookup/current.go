@@ -58,8 +58,7 @@ func (r *Reader) Current(
 	}
 	defer release()
 
-	// The name of the volume does not depend on the version of the claim, so both objects are read
-	// concurrently.
+	// The volume's name is the same for every version of the claim, so both reads run concurrently.
 	var pv *corev1.PersistentVolume
 	var pvErr error
 	var reading sync.WaitGroup
@@ -71,7 +70,6 @@ func (r *Reader) Current(
 	})
 	live, claimErr := r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
 	reading.Wait()
-
 	if claimErr != nil || live == nil {
 		return nil, nil, claimErr
 	}

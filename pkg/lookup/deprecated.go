@@ -93,8 +93,7 @@ func (u unindexed) PVsByPath(path string) []*corev1.PersistentVolume {
 	return finder.FindPVs(func(pv *corev1.PersistentVolume) bool { return directory.OfPV(pv).Path == path })
 }
 
-// ReleasedPVsByPath also returns PersistentVolumes that are not released. Its caller filters them
-// out.
+// ReleasedPVsByPath also returns PVs that are not released, which its caller filters out.
 func (u unindexed) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
 	return u.PVsByPath(path)
 }

@@ -27,7 +27,6 @@
 //
 // # Other files
 //
-//   - sharedlist.go lists, once for all callers, the objects that a cache may lack until it has
-//     caught up.
+//   - sharedlist.go lists, once for all callers, the objects that a cache may still lack.
 //   - deprecated.go keeps released names working.
 package lookup

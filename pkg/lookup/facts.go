@@ -38,8 +38,7 @@ func (r *Reader) Facts(
 	return facts
 }
 
-// ServedClass returns the cached StorageClass with that name, or nil if it does not exist or names
-// another driver.
+// ServedClass returns the cached StorageClass, or nil if it is missing or names another driver.
 func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
 	if class := r.Cache.Class(name); class != nil && r.Settings.Serves(class.Provisioner) {
 		return class
@@ -47,8 +46,7 @@ func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
 	return nil
 }
 
-// CapacityFacts is like Facts, but gathers only what provisioning.CapacityRequest needs, and so
-// sends fewer requests.
+// CapacityFacts is like Facts, but reads only what provisioning.CapacityRequest needs.
 func (r *Reader) CapacityFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
 ) provisioning.Facts {
@@ -77,7 +75,6 @@ func (r *Reader) cachedFacts(
 	return facts
 }
 
-// readTopology sets the topology requirement, if the driver supports topology.
 func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, where provisioning.Placement) {
 	if r.Topologies == nil || facts.TranslateErr != nil {
 		return

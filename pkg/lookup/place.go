@@ -16,8 +16,7 @@ import (
 )
 
 // readReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity of
-// the PersistentVolume that is to be cloned. After an error, the answer is unknown and the field is
-// false.
+// the PersistentVolume to clone. After an error, the answer is unknown and the field is false.
 func (r *Reader) readReach(ctx context.Context, facts *provisioning.Facts) error {
 	nodes, ok := r.Topologies.(optional.NodeLabels)
 	if !ok || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
@@ -28,12 +27,10 @@ func (r *Reader) readReach(ctx context.Context, facts *provisioning.Facts) error
 	return err
 }
 
-// LocateSource returns where the data source of the claim is, and whether this node can reach it.
-// It is for --node-deployment, where each node runs a sidecar. An error says why the location is
-// not known yet.
-//
-// The source of a clone is read from the API server only if the caches can't tell, so the source's
-// own node sends no request.
+// LocateSource returns where the claim's data source is, and whether this node can reach it. It is
+// for --node-deployment, where each node runs a sidecar. An error says why the location is not
+// known yet. The source of a clone is read from the API server only if the caches can't tell, so
+// the source's own node sends no request.
 func (r *Reader) LocateSource(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (provisioning.SourcePlace, error) {
@@ -41,7 +38,7 @@ func (r *Reader) LocateSource(
 	facts.Source, facts.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
 	if hasPlace := facts.Source.Kind == source.Snapshot ||
 		facts.Source.Kind == source.Claim && r.Topologies != nil; !hasPlace || facts.SourceErr != nil {
-		return provisioning.SourcePlace{}, nil //nolint:nilerr // The node that takes the claim reports the error.
+		return provisioning.SourcePlace{}, nil //nolint:nilerr // The claim's owner reports an invalid reference.
 	}
 
 	if err := r.readPlace(ctx, &facts); err != nil {

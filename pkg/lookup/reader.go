@@ -41,8 +41,7 @@ type Cache interface {
 	CaughtUp(resource cluster.Resource) bool
 }
 
-// Topologies computes the topology requirements of CreateVolume requests. Callers must not modify
-// the results.
+// Topologies computes the topology requirements of CreateVolume requests. The results are read-only.
 type Topologies interface {
 	Require(ctx context.Context, in topology.Request) (*csi.TopologyRequirement, error)
 }
@@ -54,11 +53,9 @@ type Reader struct {
 	Snapshots snapshotclient.Interface
 	Cache     Cache
 	Settings  provisioning.Settings
-	// DeletionClient sends the reads that confirm a deletion, so that they have their own rate
-	// limit. It defaults to Client.
+	// DeletionClient has its own rate limit, for reads that confirm a deletion. It defaults to Client.
 	DeletionClient kubernetes.Interface
-	// BeforeSaveClient sends the reads of ClaimantBeforeSave, so that they have their own rate
-	// limit. It defaults to DeletionClient.
+	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave. It defaults to DeletionClient.
 	BeforeSaveClient kubernetes.Interface
 	// Topologies is nil if the driver does not support topology.
 	Topologies Topologies
@@ -72,13 +69,13 @@ type Reader struct {
 	// NodeTopology is the topology of that node, or nil if it is unknown.
 	NodeTopology *csi.Topology
 
-	// listedPVs has the PersistentVolumes that the cache may lack until it has caught up.
+	// listedPVs supplements the cache of PVs until that has caught up.
 	listedPVs sharedList[*volumeList]
-	// listedAttachments has the names of such VolumeAttachments, by the name of their PV.
+	// listedAttachments does the same for VolumeAttachments, by the name of their PV.
 	listedAttachments sharedList[nameIndex]
-	// listedNamesakes has the names of such PVs, by the namespace and name in their claimRef.
+	// listedNamesakes does the same for the driver's PVs, by the namespace and name in claimRef.
 	listedNamesakes sharedList[nameIndex]
-	// currentReads limits how many claims Current reads at the same time.
+
 	currentReads readLimit
 }
 

@@ -26,8 +26,7 @@ type namesakeIndex interface {
 
 var _ namesakeIndex = (*cluster.Informers)(nil)
 
-// CachedNamesakes returns the cached PersistentVolumes of the claim's class whose claimRef has the
-// claim's namespace and name.
+// CachedNamesakes returns the cached namesakes of the claim that have its StorageClass.
 func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.PersistentVolume {
 	index, ok := r.Cache.(namesakeIndex)
 	if !ok {
@@ -37,9 +36,8 @@ func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.
 		types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name})
 }
 
-// NamesakeNames returns the names of the PersistentVolumes whose claimRef may have the claim's
-// namespace and name. Until the cache has caught up with the writes of the previous process, it
-// also consults one list that all callers share. The result may contain duplicates.
+// NamesakeNames returns the names of the claim's possible namesakes, perhaps with duplicates. Until the
+// cache has caught up with the previous process's writes, it also uses a list that all callers share.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
 	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
 	if err != nil {

@@ -19,8 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
-// caughtUpPoll is how often a running list checks whether the cache has caught up, which makes the
-// list unnecessary.
+// caughtUpPoll is how often a running list checks whether the cache has made it unnecessary.
 const caughtUpPoll = 50 * time.Millisecond
 
 // errCaughtUp is the cause with which an unnecessary list is canceled.
@@ -29,18 +28,15 @@ var errCaughtUp = errors.New("the cache has caught up")
 // nameIndex maps a key to the names of the objects that have it.
 type nameIndex map[string][]string
 
-// sharedList lists a resource from the API server while its informer cache is catching up. After a
-// process starts or takes over as the leader, the cache may lack the last writes of the previous
-// process.
+// sharedList lists a resource from the API server until its informer cache has caught up. After a
+// start or a change of leader, the cache may lack the last writes of the previous process.
 //
 // One list is enough for all workers. Any later change has a higher resource version than the
-// takeover, so the cache has caught up by the time it shows that change.
-//
-// The zero value is ready for use. A sharedList is safe for concurrent use.
+// takeover, so the cache has caught up by the time it shows that change. The zero value is ready
+// for use, and a sharedList is safe for concurrent use.
 type sharedList[Index nameIndex | *volumeList] struct {
 	listing singleflight.Group
-	// index is the result of the list. It is nil before the list, and is dropped once the cache has
-	// caught up.
+	// index is the result of the list. It is nil before the list, and after the cache has caught up.
 	index atomic.Pointer[Index]
 }
 
@@ -89,8 +85,7 @@ func untilCaughtUp(ctx context.Context, cache Cache, resource cluster.Resource) 
 	return ctx, func() { cancel(nil) }
 }
 
-// volumeList has the PersistentVolumes that may share data with the driver's volumes, as they were
-// when they were listed.
+// volumeList has the listed PersistentVolumes that may share data with the driver's volumes.
 type volumeList struct {
 	// cached has the names of the Bound PersistentVolumes that the cache has in the same version.
 	// That applies to nearly all, and copies of them would take more memory than the cache itself.

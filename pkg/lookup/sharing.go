@@ -20,7 +20,6 @@ import (
 // checks that decide whether a volume may be deleted. Volumes can share data by having the same
 // handle or the same directory, such as an NFS path, so deleting one can erase another.
 type deletionIndexes interface {
-	// PVsByPath returns the PersistentVolumes whose directory has that path.
 	PVsByPath(path string) []*corev1.PersistentVolume
 	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
 	// ClaimsAskingFor returns the unbound claims that name the PersistentVolume in volumeName.
@@ -68,9 +67,8 @@ func (r *Reader) cachedCandidates(v provisioning.Volume) []*corev1.PersistentVol
 	return pvs
 }
 
-// ReleasedSharing returns the released volumes that are to be deleted (see volume.ShouldDelete),
-// and whose deletion may erase the data of v. It is fast even if thousands of bound volumes share
-// one directory.
+// ReleasedSharing returns the volumes for which volume.ShouldDelete is true, and whose deletion may
+// erase the data of v. It is fast even if thousands of bound volumes share one directory.
 func (r *Reader) ReleasedSharing(v provisioning.Volume) []provisioning.Volume {
 	pvs := r.Cache.PVsByHandle(v.Handle)
 	if v.Directory.Path != "" {
@@ -163,7 +161,6 @@ func (r *Reader) LiveSharing(ctx context.Context, v provisioning.Volume) ([]prov
 			names = append(names, claim.Spec.VolumeName)
 		}
 	}
-
 	return r.readSharing(ctx, v, names)
 }
 
@@ -198,8 +195,7 @@ func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1
 }
 
 // CheckVolumeUnused returns an error if another volume may need the data of v, which has no
-// PersistentVolume. It runs provisioning.CheckUnused against the cache first, and then against the
-// API server.
+// PersistentVolume. It checks the cache first, and then the API server.
 func (r *Reader) CheckVolumeUnused(ctx context.Context, v provisioning.Volume) error {
 	if err := provisioning.CheckUnused(v, r.Sharing(v)); err != nil {
 		return err

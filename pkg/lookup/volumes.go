@@ -23,14 +23,12 @@ func (r *Reader) Instance() provisioning.Instance {
 	return provisioning.Instance{Settings: r.Settings, Translator: r.Translator, Node: r.Node, Topology: r.NodeTopology}
 }
 
-// HandleOf returns the volume handle of pv. It is empty for the volume of another driver; see
-// provisioning.HandleOf.
+// HandleOf returns the volume handle of pv, or "" for another driver; see provisioning.HandleOf.
 func (r *Reader) HandleOf(pv *corev1.PersistentVolume) string {
 	return provisioning.HandleOf(r.Settings.Driver, r.Translator)(pv)
 }
 
-// ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim, or nil if
-// there is none.
+// ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim, or nil.
 func (r *Reader) ProvisionedPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
 	if pv := r.ExistingPV(claim); pv != nil && r.Settings.IsVolumeOf(pv, claim.UID, "", r.Translator) {
 		return pv
@@ -68,8 +66,7 @@ func (r *Reader) Claimant(ctx context.Context, pv *corev1.PersistentVolume) (*co
 	return getNamedClaim(ctx, r.deletionClient(), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
 }
 
-// ClaimantBeforeSave is like Claimant, but is for a PersistentVolume that is about to be created.
-// It uses BeforeSaveClient.
+// ClaimantBeforeSave is like Claimant, but for a PersistentVolume that is about to be created.
 func (r *Reader) ClaimantBeforeSave(
 	ctx context.Context, pv *corev1.PersistentVolume,
 ) (*corev1.PersistentVolumeClaim, error) {
@@ -78,14 +75,13 @@ func (r *Reader) ClaimantBeforeSave(
 }
 
 // PVsByHandle returns the cached PersistentVolumes with the volume handle. With --node-deployment
-// it excludes those of other nodes, because a driver with local volumes may use the same handle on
-// several nodes.
+// it excludes those of other nodes, because a driver may use the same handle on several nodes.
 func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// OnOtherNode reports whether pv belongs to a node other than that of this process. Unlike
-// Settings.OnOtherNode, it translates an in-tree volume first.
+// OnOtherNode reports whether pv belongs to another node with --node-deployment. For an in-tree
+// volume, that must hold for its CSI translation too.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return intree.OnOtherNode(&r.Settings, r.Translator, pv, r.Node, r.NodeTopology)
 }
@@ -126,9 +122,8 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-// CheckDetachedLive is like CheckDetached, but also finds VolumeAttachments that the cache lacks
-// because it is still catching up after a start or a change of leader. Those come from one list
-// that all callers share.
+// CheckDetachedLive is like CheckDetached, but also consults a list that all callers share while
+// the cache is still catching up after a start or a change of leader.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
 	if err := r.CheckDetached(pv); err != nil {
 		return err
@@ -149,7 +144,6 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 		}
 	}
 
-	// Check the cache again, because the list omits attachments that have reached the cache since
-	// the first check.
+	// Check the cache again, because the list omits attachments that have reached it meanwhile.
 	return r.CheckDetached(pv)
 }

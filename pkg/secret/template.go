@@ -16,13 +16,11 @@ type Names struct {
 	PVName         string
 	ClaimName      string
 	ClaimNamespace string
-	// ClaimAnnotations are the annotations of the claim, or nil if the claim does not exist. They
-	// are read-only.
+	// ClaimAnnotations is read-only. It is nil if the claim does not exist.
 	ClaimAnnotations map[string]string
 }
 
-// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim does
-// not have.
+// ErrNoAnnotation means that the template of a Secret's name uses an annotation that the claim lacks.
 var ErrNoAnnotation = errors.New("the PVC is missing an annotation")
 
 const (

@@ -22,19 +22,17 @@ type CloneFacts struct {
 	Source *corev1.PersistentVolumeClaim
 	// SourcePV is the PersistentVolume of Source. It is nil in the same cases.
 	SourcePV *corev1.PersistentVolume
-	// ReadErr is the error from reading Source or, if that is set, SourcePV. It is nil if the
-	// object does not exist.
+	// ReadErr is why Source or else SourcePV could not be read. It is nil if the object doesn't exist.
 	ReadErr error
 	// DriverName is the driver that the source volume must belong to: the provisioner of the
 	// claim's class, or the CSI driver that replaces it.
 	DriverName string
 	// OutstandingCreate says that the driver may already be creating this clone.
 	//
-	// Deprecated: It is not needed. A source that is being deleted can be cloned whenever it has
-	// the finalizer.
+	// Deprecated: It is not needed. A terminating source can be cloned whenever it has the finalizer.
 	OutstandingCreate bool
-	// GrowToSourceSize raises a request that is smaller than the source volume to the size of that
-	// volume (--grow-to-source-size).
+	// GrowToSourceSize raises a smaller request to the size of the source volume
+	// (--grow-to-source-size).
 	GrowToSourceSize bool
 }
 
@@ -68,8 +66,7 @@ func checkClone(facts CloneFacts) error {
 			facts.Reference.Name, facts.Reference.Namespace, readError(facts.ReadErr))
 	case source.Status.Phase != corev1.ClaimBound:
 		return fmt.Errorf("the PVC DataSource %s must have a status of Bound, got %q", source.Name, source.Status.Phase)
-	// If the source has the finalizer, its deletion waits for this clone, so the clone must
-	// proceed.
+	// A source with the finalizer waits for this clone, so the clone must not wait for the source.
 	case source.DeletionTimestamp != nil && !slices.Contains(source.Finalizers, wellknown.FinalizerCloneSource):
 		return fmt.Errorf("the PVC DataSource %s is currently being deleted", source.Name)
 	case source.Spec.StorageClassName == nil:

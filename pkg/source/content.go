@@ -46,8 +46,7 @@ func modeOf(mode *corev1.PersistentVolumeMode) corev1.PersistentVolumeMode {
 	return ptr.Deref(mode, corev1.PersistentVolumeFilesystem)
 }
 
-// readError explains why an object is missing. err is the error from reading it, or nil if the
-// object does not exist.
+// readError returns why an object is missing. A nil err means that it does not exist.
 func readError(err error) error {
 	if err == nil {
 		return errors.New("not found")

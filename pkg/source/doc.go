@@ -1,5 +1,4 @@
 // Package source determines the data source of a PersistentVolumeClaim, and whether a volume can be
-// created from it now. Its input is the claim, the objects that it refers to, and the
-// ReferenceGrants. Its output is the content source of the CreateVolume request, or an error. It
-// does no I/O.
+// created from it now. From the claim, the objects that it refers to and the ReferenceGrants, it
+// computes the content source of the CreateVolume request, or an error. It does no I/O.
 package source

@@ -12,8 +12,7 @@ import (
 // use data sources in other namespaces.
 type Grants func(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error)
 
-// Pending reports whether a claim is in the phase Pending or has no phase yet, even if it is being
-// deleted.
+// Pending reports whether a claim is Pending or has no phase yet, even if it is being deleted.
 func Pending(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Status.Phase == corev1.ClaimPending || claim.Status.Phase == ""
 }
@@ -45,7 +44,6 @@ func needsSource(claim *corev1.PersistentVolumeClaim, grants Grants) (bool, erro
 	if ref == (Reference{}) || namesItself || !Pending(claim) {
 		return false, nil
 	}
-
 	if !ref.NeedsGrant(claim.Namespace) {
 		return true, nil
 	}

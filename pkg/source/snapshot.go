@@ -15,8 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ErrSnapshotsNotServed means that a VolumeSnapshot cannot be read because the snapshot CRDs are
-// not installed.
+// ErrSnapshotsNotServed means that a VolumeSnapshot can't be read because its CRDs are not installed.
 var ErrSnapshotsNotServed = errors.New("the API server does not serve VolumeSnapshot (snapshot.storage.k8s.io/v1)")
 
 // SnapshotFacts has the objects and settings that determine whether a claim can be restored from a
@@ -35,14 +34,12 @@ type SnapshotFacts struct {
 	Snapshot *snapv1.VolumeSnapshot
 	// Content is the object that Snapshot is bound to. It is nil in the same cases.
 	Content *snapv1.VolumeSnapshotContent
-	// ReadErr is the error from reading Snapshot or, if that is set, Content. It is nil if the
-	// object does not exist.
+	// ReadErr is why Snapshot or else Content could not be read. It is nil if the object doesn't exist.
 	ReadErr error
 	// PreventModeConversion forbids a change of the volume mode, unless an annotation on Content
 	// allows it (--prevent-volume-mode-conversion).
 	PreventModeConversion bool
-	// GrowToSourceSize raises a request that is smaller than the snapshot to the size of the
-	// snapshot (--grow-to-source-size).
+	// GrowToSourceSize raises a smaller request to the size of the snapshot (--grow-to-source-size).
 	GrowToSourceSize bool
 }
 
@@ -84,7 +81,6 @@ func checkSnapshot(facts SnapshotFacts) error {
 	if err := checkContent(facts); err != nil {
 		return err
 	}
-
 	if size := snapshot.Status.RestoreSize; size != nil {
 		switch requested, ok := RequestBytes(facts.Claim); {
 		case !ok:
@@ -94,7 +90,6 @@ func checkSnapshot(facts SnapshotFacts) error {
 				requested, inBytes(size), snapshot.Name, hint.RecreateWith(inBytes(size)))
 		}
 	}
-
 	return checkMode(facts)
 }
 
@@ -139,9 +134,8 @@ func checkContent(facts SnapshotFacts) error {
 	return nil
 }
 
-// checkMode returns an error if the claim changes the volume mode without permission. Without this
-// check, a user could write arbitrary data to a block device, and have the kernel mount it as a
-// file system.
+// checkMode returns an error if the claim changes the volume mode without permission. Otherwise a
+// user could write arbitrary data to a block device, and have the kernel mount it as a file system.
 func checkMode(facts SnapshotFacts) error {
 	from := facts.Content.Spec.SourceVolumeMode
 	to := facts.Claim.Spec.VolumeMode

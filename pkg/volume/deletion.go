@@ -53,8 +53,7 @@ func (c FinalizerChange) String() string {
 	return "invalid"
 }
 
-// NeededFinalizerChange returns the change of wellknown.FinalizerPV that a PersistentVolume of the
-// driver needs.
+// NeededFinalizerChange returns the change to the finalizer that a PersistentVolume of the driver needs.
 //
 //	reclaim policy  phase               terminating  finalizer  change
 //	Delete          Bound               no           absent     Add
@@ -80,12 +79,10 @@ func NeededFinalizerChange(pv *corev1.PersistentVolume) FinalizerChange {
 
 // DeletionCheck is a condition for the deletion of the volume of a PersistentVolume.
 type DeletionCheck struct {
-	// Type identifies the condition, in CamelCase. It appears in the JSON output of the explain
-	// command, so it must not change.
+	// Type identifies the condition, in CamelCase. It is part of the API, so it must not change.
 	Type string
 	// Name describes the condition in words.
-	Name string
-	// Passes reports whether the condition holds.
+	Name   string
 	Passes func(pv *corev1.PersistentVolume) bool
 	// Cause returns why the check fails. It must be called only if Passes returns false.
 	Cause func(pv *corev1.PersistentVolume) string
@@ -143,9 +140,8 @@ var deletionChecks = []DeletionCheck{
 // DeletionChecks returns the checks of ShouldDelete in their order. The slice must not be changed.
 func DeletionChecks() []DeletionCheck { return deletionChecks }
 
-// ShouldDelete reports whether a PersistentVolume of the driver asks for the deletion of its
-// volume, which means that all DeletionChecks pass. Other objects, or a delete delay, can still
-// hold up the deletion.
+// ShouldDelete reports whether all DeletionChecks pass for a PersistentVolume of the driver, so that
+// its volume is to be deleted. Other objects, or a delete delay, can still hold up the deletion.
 func ShouldDelete(pv *corev1.PersistentVolume) bool {
 	return !slices.ContainsFunc(deletionChecks, func(c DeletionCheck) bool { return !c.Passes(pv) })
 }
@@ -166,8 +162,7 @@ func hasFinalizer(pv *corev1.PersistentVolume) bool {
 	return slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
-// DeletionClass returns the name of the StorageClass that DeletionSecret needs, or "" if it needs
-// none.
+// DeletionClass returns the name of the StorageClass that DeletionSecret needs, if it needs one.
 func DeletionClass(pv *corev1.PersistentVolume) string {
 	if _, recorded := recordedSecret(pv); recorded {
 		return ""
@@ -175,15 +170,13 @@ func DeletionClass(pv *corev1.PersistentVolume) string {
 	return storagehelpers.GetPersistentVolumeClass(pv)
 }
 
-// DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The Secret is
-// recorded in annotations of the PersistentVolume, or else named by the StorageClass. class is the
-// one that DeletionClass names, translated to CSI, and claim is the one in claimRef. Each is nil if
-// it does not exist.
+// DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The Secret is recorded
+// in annotations of pv, or else named by the StorageClass. class is the one that DeletionClass names,
+// translated to CSI, and claim is the one in claimRef. Each is nil if it does not exist.
 //
-// If the Secret cannot be determined because the class or the claimRef is missing, ref is nil and
-// note gives the reason. An error means that the parameters of the class cannot be resolved. It is
-// not classified with an outcome.Outcome. secret.ErrNoAnnotation is permanent if the claim does not
-// exist.
+// If the class or the claimRef is needed but missing, ref is nil and note says so. An error means
+// that the parameters of the class cannot be resolved, and is not classified with an
+// outcome.Outcome. secret.ErrNoAnnotation is permanent if the claim does not exist.
 func DeletionSecret(
 	pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim,
 ) (ref *corev1.SecretReference, note string, err error) {

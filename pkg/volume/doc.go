@@ -1,5 +1,4 @@
-// Package volume has the rules for the parts of a CreateVolume request, such as its name,
-// parameters and capabilities, and the basic rules for deleting PersistentVolumes. It does no I/O,
-// and does not modify the Kubernetes objects that are passed to it. It handles references to
-// Secrets, but not their values.
+// Package volume has the rules for the parts of a CreateVolume request, such as its name, parameters
+// and capabilities, and the basic rules for deleting PersistentVolumes. It does no I/O, doesn't
+// modify the Kubernetes objects that it gets, and handles references to Secrets but not their values.
 package volume

@@ -24,15 +24,13 @@ const (
 	// maxParameterBytes limits the total size of the parameters that come from annotations and
 	// labels. It is the CSI specification's limit for a map.
 	maxParameterBytes = 4 << 10
-	// maxCopiedBytes bounds the annotations that are copied to a PersistentVolume. The API server
-	// allows 256 KiB for all annotations, and would refuse the PersistentVolume only after its
-	// volume was created.
+	// maxCopiedBytes limits the annotations that are copied to a PersistentVolume (PV). The API server
+	// allows 256 KiB for all annotations, and would refuse the PV only after its volume was created.
 	maxCopiedBytes = 192 << 10
 )
 
 // AddClaimMetadata adds the selected annotations and labels of the claim to the parameters of a
-// CreateVolume request. If they are too large, it returns an error that is classified as
-// outcome.Failed.
+// CreateVolume request. If they are too large, the error is classified as outcome.Failed.
 func AddClaimMetadata(parameters map[string]string, claim *corev1.PersistentVolumeClaim, keys ClaimKeys) error {
 	size := 0
 	add := func(prefix string, selected Keys, from map[string]string) {
@@ -89,10 +87,9 @@ func copySelected(selected Keys, from map[string]string) (copied map[string]stri
 // it during provisioning, and the request must not change between retries.
 func NeverSentToDriver(key string) bool { return key == wellknown.AnnProvisioningInProgress }
 
-// NeverCopiedToPV reports whether a label or annotation is never copied from a claim to its
-// PersistentVolume. That applies to keys with a Kubernetes prefix, which could change the deletion
-// Secret, mount options, group or topology of the volume. The prefix app.kubernetes.io is only
-// descriptive, and is allowed.
+// NeverCopiedToPV reports whether a label or annotation is never copied from a claim to its PV. That
+// applies to keys with a Kubernetes prefix, which could change the deletion Secret, mount options,
+// group or topology of the volume. The prefix app.kubernetes.io is only descriptive, and is allowed.
 func NeverCopiedToPV(key string) bool {
 	domain, _, hasPrefix := strings.Cut(strings.ToLower(key), "/")
 	if !hasPrefix || domain == "app.kubernetes.io" {
@@ -101,9 +98,8 @@ func NeverCopiedToPV(key string) bool {
 	return strings.HasSuffix("."+domain, ".kubernetes.io") || strings.HasSuffix("."+domain, ".k8s.io")
 }
 
-// Keys are patterns for the keys of labels or annotations. A pattern is either a whole key, or has
-// the form "example.com/*" and matches all keys with that prefix. ParseKeys validates patterns. A
-// nil Keys matches nothing.
+// Keys are patterns for the keys of labels or annotations, as ParseKeys validates them. A pattern is
+// a whole key, or has the form "example.com/*" for all keys with that prefix. Nil matches nothing.
 type Keys []string
 
 // ParseKeys validates the patterns, and returns them sorted and without duplicates. It returns nil

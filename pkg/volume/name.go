@@ -39,11 +39,9 @@ func CheckNaming(prefix string, uuidLength int) error {
 	return nil
 }
 
-// Name returns the name of the volume and of the PersistentVolume for the claim with this UID. It
-// consists of the prefix, a dash, and the first uuidLength digits of the UID. If uuidLength is -1,
-// the whole UID is used, including its dashes.
-//
-// CheckNaming must have accepted prefix and uuidLength. An empty UID causes an error that is
+// Name returns the name of the volume and of the PersistentVolume for the claim with this UID: the
+// prefix, a dash, and the first uuidLength digits of the UID, or the unchanged UID if uuidLength is
+// -1. CheckNaming must have accepted prefix and uuidLength. An empty UID causes an error that is
 // classified as outcome.Failed.
 func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	if uid == "" {
@@ -56,9 +54,8 @@ func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	return prefix + "-" + digits[:min(uuidLength, len(digits))], nil
 }
 
-// NamedAfter reports whether the volume of the claim with that UID could have got this name, under
-// any values of the --volume-name-* flags. A name with fewer than 8 digits of the UID could match
-// by chance, and does not count.
+// NamedAfter reports whether any values of the --volume-name-* flags give this name to the volume of
+// the claim with that UID. Fewer than 8 digits of the UID could match by chance, and do not count.
 func NamedAfter(name string, uid types.UID) bool {
 	const minDigits = 8
 	if uid == "" {

@@ -83,8 +83,7 @@ func FSType(parameters map[string]string, defaultFSType string) (string, error) 
 	return defaultFSType, nil
 }
 
-// HasDeprecatedFSType reports whether the parameters of a StorageClass name the file system type by
-// the deprecated key.
+// HasDeprecatedFSType reports whether the parameters set the file system type by the deprecated key.
 func HasDeprecatedFSType(parameters map[string]string) bool {
 	for key := range parameters {
 		if isDeprecatedFSType(key) {
@@ -100,8 +99,7 @@ func isDeprecatedFSType(key string) bool {
 	return strings.ToLower(key) == wellknown.DeprecatedParamFSType
 }
 
-// SecretRefs has the Secret for each group of CSI calls on a volume. A field is nil if those calls
-// have no Secret.
+// SecretRefs has the Secret for each group of CSI calls on a volume, or nil for a group without one.
 type SecretRefs struct {
 	Provisioner       *corev1.SecretReference
 	ControllerPublish *corev1.SecretReference
@@ -112,9 +110,8 @@ type SecretRefs struct {
 	ControllerModify  *corev1.SecretReference
 }
 
-// ResolveSecrets returns the Secrets that the parameters of a StorageClass name. They need not
-// exist. It stops at the first error, in the order of the fields of SecretRefs. The error is not
-// classified with an outcome.Outcome.
+// ResolveSecrets returns the Secrets that the parameters of a StorageClass name, which need not exist.
+// It returns the first error in the order of the fields, not classified with an outcome.Outcome.
 func ResolveSecrets(parameters map[string]string, names secret.Names) (SecretRefs, error) {
 	var refs SecretRefs
 	for _, field := range []struct {

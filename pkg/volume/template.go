@@ -24,8 +24,7 @@ type NameTemplate struct {
 	MaxLength int
 }
 
-// Check returns an error if the template cannot name volumes. uuidLength is the value of
-// --volume-name-uuid-length.
+// Check returns an error if the template cannot name volumes with that --volume-name-uuid-length.
 func (t NameTemplate) Check(uuidLength int) error {
 	example := t.expand("a", "a")
 	switch {
@@ -49,11 +48,9 @@ func (t NameTemplate) Check(uuidLength int) error {
 	return nil
 }
 
-// Name returns the name of the claim's volume and PersistentVolume. It consists of the expanded
-// template, which is made valid and shortened to fit, a dash, and the whole UID.
-//
-// Check must have accepted the template. An empty UID causes an error that is classified as
-// outcome.Failed.
+// Name returns the name of the claim's volume and PersistentVolume: the expanded template, made
+// valid and shortened to fit, a dash, and the whole UID. Check must have accepted the template. An
+// empty UID causes an error that is classified as outcome.Failed.
 func (t NameTemplate) Name(claim *corev1.PersistentVolumeClaim) (string, error) {
 	part := validPart(t.expand(claim.Namespace, claim.Name), t.MaxLength-len("-")-len(claim.UID))
 	return Name(part, -1, claim.UID)
@@ -73,14 +70,12 @@ func validPart(text string, limit int) string {
 		return '-'
 	}, strings.ToLower(text)), "-."))
 
-	// A dot is valid only between letters or digits. The ends were trimmed above, so each dot has
-	// two neighbors.
+	// A dot is valid only between letters or digits. After the trimming, each dot has two neighbors.
 	for i, c := range part {
 		if c == '.' && (!isAlphanumeric(rune(part[i-1])) || !isAlphanumeric(rune(part[i+1]))) {
 			part[i] = '-'
 		}
 	}
-
 	return strings.TrimRight(string(part[:max(0, min(limit, len(part)))]), "-.")
 }
 

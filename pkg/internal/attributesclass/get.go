@@ -12,9 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// Get reads the class from storage.k8s.io/v1 or, if that doesn't serve it, from the v1beta1 API of
-// Kubernetes 1.31 to 1.33. It tries v1 each time, so that an upgrade of the cluster takes effect
-// without a restart.
+// Get reads the class from storage.k8s.io/v1, or else from the v1beta1 API of Kubernetes 1.31 to
+// 1.33. It tries v1 each time, so that an upgrade of the cluster takes effect without a restart.
 func Get(ctx context.Context, client kubernetes.Interface, name string) (*storagev1.VolumeAttributesClass, error) {
 	class, err := client.StorageV1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
 	switch {

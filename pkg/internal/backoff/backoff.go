@@ -18,9 +18,8 @@ func Scale(start, limit time.Duration, multiple float64) time.Duration {
 	return limit
 }
 
-// maxPause limits the result of Pause. The cause may be fixed in the storage system, where the
-// sidecar cannot see it, so the request must still be retried. external-provisioner pauses for the
-// same time.
+// maxPause limits the result of Pause, because the cause may be fixed in the storage system, where
+// the sidecar cannot see it. external-provisioner pauses for the same time.
 const maxPause = 5 * time.Minute
 
 // Pause returns how long to wait after the driver has rejected a request as infeasible, which means

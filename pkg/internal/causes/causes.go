@@ -84,9 +84,8 @@ func (w *Waker) Run(ctx context.Context) {
 	running.Wait()
 }
 
-// Observe takes the input and the error of provisioning.MakePlan, and starts polling the object
-// that the claim is waiting for, if any. That replaces the claim's earlier wait, except one for a
-// Secret.
+// Observe takes the input and the error of provisioning.MakePlan, and starts polling the object that
+// the claim waits for, if any. That replaces the claim's earlier wait, except one for a Secret.
 //
 // A claim waits only for a condition that is false in its facts. Otherwise a claim that fails
 // although its source is ready would be retried at each poll.
@@ -105,8 +104,7 @@ func (w *Waker) Observe(facts provisioning.Facts, err error) {
 		// The VolumeAttributesClass is missing, or belongs to another driver.
 		w.awaitAttributesClass(facts.Claim)
 	case reason != provisioning.ReasonSource, facts.SourceErr != nil:
-		// There is nothing to poll: the failure isn't about the data source, or the claim's
-		// reference to it is invalid. The remaining cases are about a valid reference.
+		// There is nothing to poll if the failure has another reason, or the reference is invalid.
 	case !facts.Granted:
 		w.awaitGrant(facts.Claim, facts.Source)
 	case facts.Source.Kind == source.Claim && !claimReady(facts.SourceClaim):
@@ -167,8 +165,7 @@ func (w *Waker) awaitAttributesClass(claim *corev1.PersistentVolumeClaim) {
 	})
 }
 
-// readSnapshot reads a snapshot and its content from the API server, and reports whether both are
-// ready.
+// readSnapshot asks the API server whether a snapshot and its content are ready.
 func (w *Waker) readSnapshot(ctx context.Context, ref source.Reference) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()

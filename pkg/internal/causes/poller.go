@@ -23,8 +23,7 @@ type pace struct {
 	betweenRounds time.Duration
 	// betweenOldPolls is the shortest time between two polls of a cause that is older than oldAfter.
 	betweenOldPolls time.Duration
-	// maxPerRound, unless it is zero, limits a round to that many causes. Those that have most
-	// recently gained a claim are chosen.
+	// maxPerRound, unless it is zero, limits a round to the causes that last gained a claim.
 	maxPerRound int
 }
 
@@ -58,8 +57,7 @@ type key struct {
 type cause struct {
 	ready  func(context.Context) bool
 	claims sets.Set[types.UID]
-	// awaitedAt is when a claim began to wait for the cause. It is the time of the first claim,
-	// unless the pace has a maxPerRound, in which case each additional claim renews it.
+	// awaitedAt is when the first claim began to wait or, if the pace has a maxPerRound, the latest one.
 	awaitedAt time.Time
 	// polledAt is when a round last considered the cause for a poll.
 	polledAt time.Time
@@ -69,9 +67,10 @@ type cause struct {
 // ready. It runs no timer while it has no causes.
 type poller struct {
 	pace pace
-	// waits and wake come from Config.Waits and Config.Wake.
+	// waits reports whether a claim is still worth polling for.
 	waits func(claim types.UID) bool
-	wake  func(claim types.UID)
+	// wake queues a claim for the provisioner.
+	wake func(claim types.UID)
 	// roundRequested holds a value when another round is needed.
 	roundRequested chan struct{}
 
@@ -168,7 +167,6 @@ func (p *poller) beginRound(now time.Time) []*cause {
 		if now.Sub(awaited.awaitedAt) > oldAfter && now.Sub(awaited.polledAt) < p.pace.betweenOldPolls {
 			continue
 		}
-
 		for claim := range awaited.claims {
 			if !p.waits(claim) {
 				p.forgetLocked(claim)

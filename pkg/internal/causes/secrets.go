@@ -13,9 +13,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// secretPace is the pace for polling provisioner Secrets. It is slow and limited, because any
-// failed CreateVolume call might be due to the Secret, each claim can have its own Secret, and
-// reads of Secrets are audited.
+// secretPace keeps the polls of provisioner Secrets few, because any failed CreateVolume call might
+// be due to the Secret, each claim can have its own, and reads of Secrets are audited.
 var secretPace = pace{betweenRounds: 20 * time.Second, maxPerRound: 5}
 
 // newSecretPoller returns a poller that gives up on a claim once it has been failing for oldAfter.
@@ -48,8 +47,7 @@ func (w *Waker) AwaitSecret(plan *provisioning.Plan, used *corev1.Secret, readEr
 		defer cancel()
 		secret, err := cluster.GetSecret(ctx, w.cfg.Client, ref.Namespace, ref.Name)
 		if err != nil {
-			// If the read is forbidden, wake the claim. That ends the polls, and the claim's own
-			// read reports the error.
+			// Waking the claim on Forbidden ends the polls, and its own read reports the error.
 			return apierrors.IsForbidden(err)
 		}
 		return digestOf(secret) != known

@@ -39,11 +39,9 @@ type Config struct {
 	Waiting func() []*corev1.PersistentVolumeClaim
 	// Recorder records the events.
 	Recorder record.EventRecorder
-	// Pod is the sidecar's pod, and may be nil. If more than maxClaims claims are waiting, it gets
-	// an event with their number.
+	// Pod is the sidecar's pod, or nil. It gets an event with the count if more than maxClaims wait.
 	Pod *corev1.ObjectReference
-	// Limit is how long after a disconnection the events must have been recorded. It defaults to
-	// MaxLimit.
+	// Limit is how soon after a disconnection the events must be recorded. It defaults to MaxLimit.
 	Limit time.Duration
 }
 
@@ -116,17 +114,15 @@ func (c *Controller) check(ctx context.Context) {
 // stands for a connected driver.
 type recorded struct {
 	// since is when the driver was disconnected, or the zero time if it is connected.
-	since time.Time
-	// claims has the claims that have got their event.
+	since  time.Time
 	claims map[types.UID]bool
 	// overflow is set once next has reported that more than maxClaims claims are waiting.
 	overflow bool
 }
 
 // next returns the waiting claims that get an event now. During one absence of the driver, each
-// claim gets one event, up to maxClaims in total. overflow is true the first time that more than
-// maxClaims claims are waiting. since is when the driver was disconnected, and a new value starts a
-// new absence.
+// claim gets one, up to maxClaims in total. overflow is true the first time that more than
+// maxClaims wait. since is when the driver was disconnected, and a new value starts a new absence.
 func (r *recorded) next(
 	since time.Time, waiting []*corev1.PersistentVolumeClaim,
 ) (claims []*corev1.PersistentVolumeClaim, overflow bool) {

@@ -18,11 +18,9 @@ type Simulation struct {
 	API http.RoundTripper
 	// DialDriver connects to the driver's socket.
 	DialDriver func(ctx context.Context) (net.Conn, error)
-	// Holder replaces the process's identity in Leases, which normally depends on a lock of the
-	// operating system.
+	// Holder replaces the process's identity in Leases, which normally depends on a lock of the OS.
 	Holder Holder
-	// Wired is called with the components of a sidecar once they are assembled, so that a test can
-	// inspect their state.
+	// Wired receives the assembled components of a sidecar, so that a test can inspect their state.
 	Wired func(parts ...any)
 }
 

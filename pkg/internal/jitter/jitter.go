@@ -38,8 +38,7 @@ func Around(exact, shortest, longest time.Duration) time.Duration {
 	return Between(shortest, longest)
 }
 
-// Between returns a random delay from shortest to longest, inclusive, even after Disable. Use it to
-// spread work over time.
+// Between is like Around, but is random even after Disable. Use it to spread work over time.
 func Between(shortest, longest time.Duration) time.Duration {
 	if randomBelow := seeded.Load(); randomBelow != nil {
 		return shortest + time.Duration((*randomBelow)(int64(longest-shortest+1)))

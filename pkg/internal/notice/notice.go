@@ -41,8 +41,7 @@ func (r Report) WithClaim(namespace, name string, maxBytes int) Report {
 
 var reportPattern = regexp.MustCompile(`(?s)^Report \((\w+)\) for ([\w.-]+) of ([\w.-]+): (.*)`)
 
-// ParseReport parses a message that Report.String has produced. It returns false for any other
-// message.
+// ParseReport parses a message from Report.String. It returns false for any other message.
 func ParseReport(message string) (Report, bool) {
 	match := reportPattern.FindStringSubmatch(strings.TrimPrefix(message, combinedPrefix))
 	if match == nil {
@@ -51,9 +50,9 @@ func ParseReport(message string) (Report, bool) {
 	return Report{Reason: match[1], Volume: match[2], Driver: match[3], Text: match[4]}, true
 }
 
-// Failure returns the message for an event about a failed attempt to provision a volume. The event
-// is recorded on the Lease in which the sidecar tracks that work. The message names the volume,
-// because a Lease is reused for other volumes, and keeps their events.
+// Failure returns the message with which a provisioning failure of a deleted claim is also recorded
+// on the Lease that tracks the work. It names the volume, because a Lease is reused for other
+// volumes, and keeps their events.
 func Failure(volume, cause string) string { return "Cannot finish volume " + volume + ": " + cause }
 
 // ParseFailure returns the cause in a message that Failure has produced for the volume. found is

@@ -23,8 +23,7 @@ const (
 )
 
 // Enabled reports whether the class, which may be nil, asks for rebinding. A misspelled value
-// counts as enabled, so that the class's claims wait, and their volumes are kept, until it is
-// corrected.
+// counts as enabled, so that claims wait, and their volumes are kept, until it is corrected.
 func Enabled(class *storagev1.StorageClass) bool {
 	if class == nil {
 		return false
@@ -33,8 +32,7 @@ func Enabled(class *storagev1.StorageClass) bool {
 	return annotated && !optsOut(class.Annotations)
 }
 
-// ChecksNamespace reports whether the claims of the class get only volumes that are not older than
-// their namespace.
+// ChecksNamespace reports whether the class refuses volumes that are older than the claim's namespace.
 func ChecksNamespace(class *storagev1.StorageClass) bool {
 	return class != nil && hasRebindValue(class.Annotations, SameNamespace)
 }
@@ -44,8 +42,6 @@ func CheckClass(class *storagev1.StorageClass) error {
 	return checkValue("StorageClass "+class.Name, class.Annotations)
 }
 
-// checkValue returns an error if the annotation has an unknown value. owner describes the annotated
-// object in that error.
 func checkValue(owner string, annotations map[string]string) error {
 	value, annotated := annotations[wellknown.AnnRebind]
 	if !annotated || hasRebindValue(annotations, SameNamespace) || hasRebindValue(annotations, Always) ||
@@ -74,15 +70,14 @@ func hasStaleOptOut(pv *corev1.PersistentVolume) bool {
 	return copied && pv.Spec.ClaimRef != nil && uid != string(pv.Spec.ClaimRef.UID)
 }
 
-// Offers reports whether the class, which may be nil, offers the volume of pv to the next claim of
-// its name.
+// Offers reports whether the class, which may be nil, offers pv to the next claim of the same name.
 func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
 	return Enabled(class) && !Excluded(pv) && !DeletionBegun(pv)
 }
 
-// DeletionBegun reports whether DeleteVolume may have been called for the volume of pv. Before that
-// call, the deleter annotates pv with the UID in its claimRef. An annotation with another UID
-// doesn't count, because an administrator has given the volume to another claim since.
+// DeletionBegun reports whether pv is marked to show that DeleteVolume may have been called; see
+// MarkPatch. A mark for another UID doesn't count, because an administrator has given the volume to
+// another claim since.
 func DeletionBegun(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnDeletionBegun] == string(ref.UID)

@@ -14,9 +14,8 @@ import (
 // labelVeleroRestore marks a claim that Velero has restored from a backup.
 const labelVeleroRestore = "velero.io/restore-name"
 
-// These annotations show that a tool or the driver fills the volume of a claim, although the claim
-// has no data source. Such a claim must not get the volume of an earlier claim with its name,
-// because the data would be overwritten.
+// These annotations show that a tool or the driver fills the volume of a claim without a data source.
+// That would overwrite the data if the claim got the volume of an earlier claim with its name.
 var (
 	// Trident's annotations name a source, so they don't count if a chart leaves them empty.
 	tridentAnnotations = []string{
@@ -39,14 +38,12 @@ func ClaimKeys() (labels, annotations []string) {
 	return []string{labelVeleroRestore}, slices.Concat(annotations, tridentAnnotations, kubeVirtAnnotations)
 }
 
-// IsPending reports whether the claim, which may be nil, waits for a volume and does not name one
-// in spec.volumeName.
+// IsPending reports whether the claim, which may be nil, waits for a volume without naming one.
 func IsPending(claim *corev1.PersistentVolumeClaim) bool {
 	return IsWaiting(claim) && !namesVolume(claim)
 }
 
-// IsWaiting is like IsPending, but is also true for a claim that names a volume and is Pending or
-// Lost.
+// IsWaiting is like IsPending, but also true for a Pending or Lost claim that names a volume.
 func IsWaiting(claim *corev1.PersistentVolumeClaim) bool {
 	return claim != nil && claim.DeletionTimestamp == nil && !IsBound(claim)
 }
@@ -58,9 +55,8 @@ func IsBound(claim *corev1.PersistentVolumeClaim) bool {
 
 func namesVolume(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != "" }
 
-// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an
-// Available volume. If it finds none, it hands the claim over by annotating it with the
-// provisioner.
+// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an Available
+// volume. If it finds none, it hands the claim over by annotating it with the provisioner.
 //
 // A claim with WaitForFirstConsumer does not await that. Its handover needs a selected node, and
 // the scheduler may find none, because the earlier volume may have used up the capacity.

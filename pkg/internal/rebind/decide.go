@@ -37,12 +37,10 @@ type Circumstances struct {
 	NamespaceCreated time.Time
 }
 
-// Volume is a PersistentVolume with its delete delay, which is how long the volume is kept after
-// its release.
+// Volume is a PersistentVolume with its delete delay, the time for which it is kept after its release.
 type Volume struct {
 	PV *corev1.PersistentVolume
-	// Delay is the running delay or, if the volume is not released yet, the delay that it will
-	// have.
+	// Delay is the running delay or, until the volume is released, the one that it will have.
 	Delay provisioning.DeletionDelay
 }
 
@@ -92,8 +90,7 @@ type Decision struct {
 	// Cause says what the claim waits for and, for AwaitUser, how to end the wait. It is nil for
 	// Provision and Bind.
 	Cause error
-	// PassedOver are the volumes of earlier claims of this name that the claim does not get, sorted
-	// by name.
+	// PassedOver are the earlier volumes that the claim does not get, sorted by name.
 	PassedOver []PassedOver
 	// NeedsNamespace means that the decision is provisional. The caller must set
 	// Facts.NamespaceCreated and decide again.
@@ -215,8 +212,9 @@ func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 		f.Settings.OursPV(pv) && storagehelpers.GetPersistentVolumeClass(pv) == volume.ClassName(f.Claim)
 }
 
-// isPromised reports whether v is already reserved for the claim, whatever this package decides.
-// Either claimRef has the claim's UID, or an administrator has removed the UID and the volume fits.
+// isPromised reports whether v is reserved so that kube-controller-manager tries to bind it to the
+// claim, whatever this package decides. Either claimRef has the claim's UID, or an administrator
+// has removed the UID and the volume fits.
 func (f Facts) isPromised(v Volume) bool {
 	uid := v.PV.Spec.ClaimRef.UID
 	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
@@ -224,8 +222,7 @@ func (f Facts) isPromised(v Volume) bool {
 
 // awaitBinding decides about a claim for which v is already reserved.
 func (f Facts) awaitBinding(v Volume) Decision {
-	// Kubernetes won't bind a volume that does not fit. The user can still give it up by opting
-	// out.
+	// Kubernetes won't bind a volume that does not fit, but the user can give it up by opting out.
 	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		if optsOut(f.Claim.Annotations) || Excluded(v.PV) {
 			return Decision{}
@@ -235,14 +232,12 @@ func (f Facts) awaitBinding(v Volume) Decision {
 	return Reserved(v.PV)
 }
 
-// Reserved returns the decision for a claim that has pv reserved for it, as it does after
-// BindPatch.
+// Reserved returns the decision for a claim for which pv is reserved, as it is after BindPatch.
 func Reserved(pv *corev1.PersistentVolume) Decision {
 	return Decision{Action: AwaitBinding, PV: pv, Cause: errNotBound(pv)}
 }
 
-// choose returns what happens to a claim that has at least one candidate, which is an earlier
-// volume that it may get.
+// choose decides about a claim that has at least one candidate, an earlier volume that it may get.
 func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
 	// With a misspelled "false", the claim would get the data that its user wants to be rid of.
 	if err := checkValue("the PVC", f.Claim.Annotations); err != nil {

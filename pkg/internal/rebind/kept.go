@@ -14,9 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// KeepsVolumes reports whether this driver serves the class, which may be nil, and the class
-// rebinds or has a delete delay. Rebinding gives a recreated claim its earlier volume, and a delete
-// delay postpones the deletion of a released volume.
+// KeepsVolumes reports whether this driver serves the class, which may be nil, and the class either
+// gives recreated claims their earlier volumes (rebinding) or postpones deletions (a delete delay).
 func KeepsVolumes(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	if class == nil || !s.Serves(class.Provisioner) {
 		return false
@@ -43,7 +42,6 @@ func Kept(facts Facts, boundTo string, now time.Time) []Volume {
 	kept := slices.DeleteFunc(facts.namesakes(), func(v Volume) bool {
 		return v.PV.Name == boundTo || facts.isUnused(v.PV) || !v.isKept(now)
 	})
-
 	slices.SortStableFunc(kept, func(a, b Volume) int { return compareRelease(b, a) })
 	if i := slices.IndexFunc(kept, Volume.IsReserved); i > 0 {
 		kept[0], kept[i] = kept[i], kept[0]
@@ -60,13 +58,11 @@ func (v Volume) isKept(now time.Time) bool {
 	return !v.expires() || delayIsAhead || v.Delay.Holds(now)
 }
 
-// IsReserved reports whether the volume's claimRef has no UID, which reserves it for the next claim
-// with that name.
+// IsReserved reports whether claimRef has no UID, so that the volume waits for any claim of that name.
 func (v Volume) IsReserved() bool { return v.PV.Spec.ClaimRef.UID == "" }
 
-// KeptAdvice says how long the first result of Kept stays, and how to get its data. It does not
-// call that data the latest. After an undelete, the kept volume is the one that the application
-// used in the meantime.
+// KeptAdvice says how long the first result of Kept stays, and how to get its data. It doesn't call
+// that data the latest, because after an undelete, it is what the application wrote in the meantime.
 func KeptAdvice(kept []Volume) string {
 	advice := kept[0].lifetime()
 	if len(kept) > 1 {

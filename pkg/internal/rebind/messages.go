@@ -18,9 +18,8 @@ import (
 // still fits into a Kubernetes event.
 const maxNamed = 4
 
-// FreshVolumeAdvice says how a recreated claim can get a new volume instead of the volume of the
-// earlier claim with its name. The warning comes before the command, because a long event is
-// truncated at its end.
+// FreshVolumeAdvice says how a recreated claim can get a new volume instead of its earlier one. The
+// warning comes before the command, because a long event is truncated at its end.
 func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume + ". Unless the volume has Retain, deleting the PVC can erase the data"
@@ -40,14 +39,12 @@ func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
 	return "For a new, empty volume, run: " + hint.Command(remedy.RequestNewVolume(claim))
 }
 
-// CommandsForTenant returns those of the commands suggested in the claim's events that change only
-// the claim itself.
+// CommandsForTenant returns the commands in the claim's events that change only the claim itself.
 func CommandsForTenant(claim *corev1.PersistentVolumeClaim) []hint.Line {
 	return []hint.Line{remedy.RequestNewVolume(claim), remedy.RemoveRestoreLabel(claim, labelVeleroRestore)}
 }
 
-// expires reports whether the volume is to be deleted after its delete delay, which means that it
-// neither has Retain nor is reserved for a claim.
+// expires reports whether the volume is deleted after its delete delay, unless something holds it.
 func (v Volume) expires() bool { return !v.isRetained() && !v.IsReserved() }
 
 // deadline returns a phrase that says when the delete delay of an expiring volume ends.
@@ -71,8 +68,7 @@ func (v Volume) lifetime() string {
 	return "It is kept without a deadline"
 }
 
-// heldByClaim is like lifetime, but is for a volume that a waiting claim keeps from being deleted,
-// even after its deadline.
+// heldByClaim is like lifetime, but for a volume that a waiting claim keeps beyond its deadline.
 func (v Volume) heldByClaim() string {
 	if v.expires() {
 		return v.lifetime() +
@@ -82,8 +78,8 @@ func (v Volume) heldByClaim() string {
 }
 
 // excludeAdvice completes a sentence such as "To give up the older one, " with the command that
-// excludes a volume from rebinding. The command is safe only while the PVC waits. Its annotation is
-// permanent, so it would also exclude a volume that the PVC has got in the meantime.
+// excludes a volume from rebinding. The command is safe only while the PVC waits. Its annotation
+// outlasts the wait, so it would also exclude a volume that the PVC has got in the meantime.
 func excludeAdvice(pvName string) string {
 	return "an administrator can run this only while the PVC waits, or a reinstall gets the wrong volume: " +
 		hint.Command(remedy.ExcludeVolume(pvName))
@@ -131,8 +127,7 @@ func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 // belong to another tenant. latest are the volumes that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
-		// With long names, an event has no room for the last command, so the two commands that
-		// recover data come first.
+		// Long names leave an event no room for the last command, so those that recover data come first.
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. "+
 			"To give up the older one, %s. If that is yours, an administrator can bind it: %s. %s",
 			others[len(others)-1].PV.Name, givenUpIsErased, excludeAdvice(v.PV.Name),
@@ -184,9 +179,8 @@ func (p PassedOver) String() string {
 		p.PV.Name, reasonTexts[p.Reason])
 }
 
-// Warning is like String, but adds how long the data is kept and how to get it. It does not call
-// that data the latest, because after a manual restore, the volume that is passed over is the empty
-// one.
+// Warning is like String, but adds how long the data is kept and how to get it. It doesn't call that
+// data the latest, because after a manual restore, the volume that is passed over is the empty one.
 func (p PassedOver) Warning() string {
 	if p.Reason == BeingDeleted {
 		return p.String()

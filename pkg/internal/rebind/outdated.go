@@ -11,10 +11,9 @@ import (
 // than one is needed because the cache may lag, and releases may be out of order; see mayBeLatest.
 const newestToRead = 3
 
-// Outdated returns the names of the PersistentVolumes of earlier claims with this name that need
-// not be read from the API server. It applies only if LeavesEarlierVolumesAlone is true. An hourly
-// backup that recreates its claim leaves hundreds of volumes, and the claim is warned about only
-// the latest.
+// Outdated returns the names of the claim's earlier PersistentVolumes that need not be read from
+// the API server if LeavesEarlierVolumesAlone is true. An hourly backup that recreates its claim
+// leaves hundreds of volumes, and the claim is warned about only the latest.
 func Outdated(cached Facts) sets.Set[string] {
 	released := slices.DeleteFunc(cached.namesakes(), func(v Volume) bool {
 		return awaitsRelease(v.PV) || v.IsReserved() || v.PV.Spec.ClaimRef.UID == cached.Claim.UID
@@ -32,9 +31,8 @@ func Outdated(cached Facts) sets.Set[string] {
 	return outdated
 }
 
-// LeavesEarlierVolumesAlone reports whether the claim neither gets a released volume nor causes one
-// to be annotated. That holds for a clone, a restore or an import, unless the claim opts out of
-// rebinding, because an opt-out is copied to its earlier volumes.
+// LeavesEarlierVolumesAlone reports whether the claim neither gets a released volume nor has its opt-out
+// copied to one. That holds for a clone, a restore or an import that doesn't opt out of rebinding.
 func LeavesEarlierVolumesAlone(claim *corev1.PersistentVolumeClaim) bool {
 	return isFilledElsewhere(claim) && !optsOut(claim.Annotations)
 }

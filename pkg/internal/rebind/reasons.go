@@ -25,8 +25,7 @@ type Reason int
 const (
 	// candidate means that there is no reason against the volume, so the claim may get it.
 	candidate Reason = iota
-	// Unprotected means that the volume has neither Retain nor a delete delay, which would keep it
-	// for some time after its release.
+	// Unprotected means that the volume has neither Retain nor a delete delay to keep it once released.
 	Unprotected
 	// TooLate means that the claim was created after the end of the delete delay. It is also used
 	// if the deletion has begun and the claim would not have taken the volume anyway.
@@ -39,15 +38,13 @@ const (
 	// HasOwnVolume means that the claim needs a volume of its own, for example because it is
 	// ephemeral or has a selector, and that its user needs no warning.
 	HasOwnVolume
-	// BeingDeleted means that DeleteVolume may have been called, or that the PersistentVolume is
-	// being deleted.
+	// BeingDeleted means that DeleteVolume may have been called, or that the PV is being deleted.
 	BeingDeleted
 	// OlderThanNamespace means that the namespace was recreated, and may belong to another tenant.
 	OlderThanNamespace
 	// FilledElsewhere means that the claim is a clone, or is being restored or imported.
 	FilledElsewhere
-	// BoundElsewhere means that Kubernetes has bound the claim to another volume. Only Missed
-	// returns this reason.
+	// BoundElsewhere means that Kubernetes has bound the claim to another volume. Only Missed uses it.
 	BoundElsewhere
 )
 
@@ -85,8 +82,7 @@ func (f Facts) reasonAgainst(v Volume) Reason {
 	return candidate
 }
 
-// isOfThisTenant reports whether the volume is not older than the namespace, or the class does not
-// check that.
+// isOfThisTenant reports whether the volume is not older than the namespace, or the class doesn't care.
 func (f Facts) isOfThisTenant(v Volume) bool {
 	return !ChecksNamespace(f.Class) || !v.PV.CreationTimestamp.Time.Before(f.NamespaceCreated)
 }
@@ -149,8 +145,7 @@ func mayBeLatest(volumes []Volume) []Volume {
 	return []Volume{releasedLast, boundLast}
 }
 
-// Unexpected returns the passed-over volumes that the user may have expected to get, and so must be
-// warned about.
+// Unexpected returns the volumes that the user may have expected to get, and must be warned about.
 func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 	var replaced []Volume
 	for _, v := range volumes {
@@ -193,8 +188,7 @@ func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
 		case reason == candidate:
 			missed = append(missed, PassedOver{Volume: v, Reason: BoundElsewhere})
 		case reason == FilledElsewhere, !rebound:
-			// A claim that has its data back is not warned about other volumes that it could not
-			// get.
+			// A claim that has its data back needs no warning for the other reasons.
 			missed = append(missed, PassedOver{Volume: v, Reason: reason})
 		}
 	}

@@ -24,9 +24,8 @@ type Reading struct {
 	Decision Decision
 }
 
-// StillWaits reports whether the cached facts show that the claim is still waiting for
-// kube-controller-manager, and if so returns that decision. Otherwise the caller must read from the
-// API server.
+// StillWaits returns the decision and true if the cached facts show that the claim is still waiting
+// for kube-controller-manager. Otherwise the caller must read from the API server.
 func (r Reading) StillWaits(cached Facts, now time.Time) (Decision, bool) {
 	if now.Sub(r.At) >= CacheTrust {
 		return Decision{}, false

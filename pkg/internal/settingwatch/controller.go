@@ -22,8 +22,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Reason is the reason of the Warning events about mistakes in the sidecar's settings on a
-// StorageClass or a claim, such as a misspelled annotation.
+// Reason is the reason of the events about mistaken settings, such as a misspelled annotation.
 const Reason = "InvalidSetting"
 
 // Cache provides the watched objects, and notifies the controller of their changes.
@@ -59,8 +58,7 @@ type Controller struct {
 	classChanged chan struct{}
 
 	mu sync.Mutex
-	// running is true during Run. The event handlers are called at other times too, but record no
-	// events then.
+	// running is true during Run. At other times, the event handlers record nothing.
 	running bool
 	// told has the last message that was recorded for each object that has mistakes.
 	told map[types.UID]string

@@ -1,4 +1,4 @@
-// Package sweep tests what happens if something goes wrong between any two requests of the sidecar.
+// Package sweep tests what happens if something goes wrong between two requests of the sidecar.
 // The whole sidecar runs in simulated time, against a fake API server and a fake CSI driver. The
 // package has only tests, and test/README.md has the commands that run them.
 //
@@ -16,8 +16,7 @@
 //   - world_test.go plays one case.
 //
 // These files simulate the sidecar's environment:
-//   - process_test.go starts and ends processes, and requests_test.go connects them to the fake API
-//     server.
+//   - process_test.go starts and ends processes, and requests_test.go connects them to the fake API.
 //   - watches_test.go stalls their watches, and says what a process could have known.
 //   - driver_test.go is the CSI driver with its storage.
 //   - kubernetes_test.go is Kubernetes' PV binder, garbage collector, and PV and PVC protection.
@@ -34,10 +33,8 @@
 //   - workers_test.go plays cases in child processes, and summary_test.go counts the results.
 //
 // These files use the same simulation for other questions:
-//   - churn_test.go shows that a sidecar forgets deleted PVCs, and census_test.go counts what it
-//     remembers.
+//   - churn_test.go shows that a sidecar forgets deleted PVCs, and census_test.go counts what it keeps.
 //   - reads_test.go fails each read of a deletion while a cache is stale.
 //   - secrets_test.go shows that every call has its Secret.
-//   - wiring_test.go shows that the queues have their gates, and that saving PVs has its own rate
-//     limit.
+//   - wiring_test.go shows that the queues have their gates, and PV saves their own rate limit.
 package sweep
