@@ -1,4 +1,5 @@
-// Command csi-provisioner is a sidecar that dynamically provisions and deletes volumes of a CSI driver for PersistentVolumeClaims.
+// Command csi-provisioner is a sidecar that dynamically provisions and deletes volumes of a CSI
+// driver for PersistentVolumeClaims.
 package main
 
 import (
@@ -8,7 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/app"
 )
 
-// version of this build; set with -ldflags "-X main.version=…".
+// version is the version of this build. Set it with -ldflags "-X main.version=…".
 var version string
 
 func main() {
@@ -16,7 +17,8 @@ func main() {
 	os.Exit(app.Main(buildVersion(version, info)))
 }
 
-// buildVersion returns the stamped version, or else that of the module, which `go install` records. info may be nil.
+// buildVersion returns the version that was set at link time, or else the module version that `go
+// install` records. info may be nil.
 func buildVersion(stamped string, info *debug.BuildInfo) string {
 	switch {
 	case stamped != "":

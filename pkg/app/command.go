@@ -25,38 +25,46 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Main runs the command line of this process and returns its exit code: 0 for success, 2 for a command line that cannot
-// be parsed, 1 for other errors. version is that of the program.
+// Main runs the command line of this process, which starts either the sidecar or a diagnostic
+// command. It returns the exit code: 0 for success, 2 for a usage error, and 1 for other errors.
 func Main(version string) int {
 	recoverClientGoPanics()
 	silenceGRPC()
 	p := program{
-		args: os.Args, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv,
-		accountDir: process.ServiceAccountDir, terminationLog: process.TerminationLog,
-		version: version, run: run, exit: os.Exit,
+		args:           os.Args,
+		stdout:         os.Stdout,
+		stderr:         os.Stderr,
+		getenv:         os.Getenv,
+		accountDir:     process.ServiceAccountDir,
+		terminationLog: process.TerminationLog,
+		version:        version,
+		run:            run,
+		exit:           os.Exit,
 	}
 	return p.main()
 }
 
-// recoverClientGoPanics makes client-go log and count panics of its goroutines. By default they end the process. It
-// must be called before any of these goroutines runs.
+// recoverClientGoPanics makes client-go log and count the panics of its goroutines, which by default
+// end the process. It must be called before any of those goroutines starts.
 func recoverClientGoPanics() {
 	utilruntime.ReallyCrash = false
 	utilruntime.PanicHandlers = append(utilruntime.PanicHandlers,
 		func(context.Context, any) { loop.CountPanic("client-go") })
 }
 
-// main returns the exit code.
+// main parses the arguments, runs the command that they select, and returns the exit code.
 func (p *program) main() int {
-	// To complete the command line of a plugin, kubectl runs the program with this prefix in its name.
+	// For shell completion of a plugin, kubectl runs the program under a name with this prefix.
 	if name, ok := strings.CutPrefix(filepath.Base(p.args[0]), "kubectl_complete-"); ok {
 		p.args = append([]string{"kubectl-" + name, cobra.ShellCompRequestCmd}, p.args[1:]...)
 	}
+
 	o := options.New(options.ReadEnvironment(p.getenv, p.accountDir))
 	o.Version = p.version
 	code := exitOK
 	root := p.command(o, &code)
 	root.SetArgs(o.Trim(root, p.args[1:]))
+
 	if command, err := root.ExecuteC(); err != nil {
 		code = exitUsage
 		p.printError(&query.Page{Program: invocation(p.args[0])}, command.CommandPath(), err)
@@ -68,8 +76,9 @@ func (p *program) main() int {
 	return code
 }
 
-// command returns the root command. Its Execute returns only errors of the command line; other exit codes are written
-// to code. All commands have the flags of the sidecar, so that its arguments can be pasted.
+// command builds the tree of cobra commands. Executing it returns only usage errors, and the commands
+// store other exit codes in code. Every command accepts the sidecar's flags, so that users can paste
+// the sidecar's arguments.
 func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	serve := func(*cobra.Command, []string) {
 		if o.Connection.ShowVersion {
@@ -79,7 +88,11 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		}
 	}
 	root := &cobra.Command{
-		Use: "csi-provisioner", Args: options.NoArguments, Run: serve, SilenceErrors: true, SilenceUsage: true,
+		Use:                        "csi-provisioner",
+		Args:                       options.NoArguments,
+		Run:                        serve,
+		SilenceErrors:              true,
+		SilenceUsage:               true,
 		SuggestionsMinimumDistance: 2,
 		Annotations:                map[string]string{cobra.CommandDisplayNameAnnotation: displayName(p.args[0])},
 	}
@@ -98,11 +111,13 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 		&cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 			Run: func(*cobra.Command, []string) { p.printVersion() }},
 	)
-	if isPlugin(p.args[0]) { // on a workstation, a sidecar would serve whatever cluster kubectl points at
+	if isPlugin(p.args[0]) {
+		// On a workstation, starting the sidecar by default would serve whatever cluster kubectl uses.
 		root.Run = func(*cobra.Command, []string) { p.pluginHelp(root, o) }
 	}
-	for _, q := range plugin.Commands(o) {
-		shared := q.Shared()
+
+	for _, subcommand := range plugin.Commands(o) {
+		shared := subcommand.Shared()
 		shared.Program = invocation(p.args[0])
 		shared.Stderr = p.stderr
 		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
@@ -110,7 +125,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 				if shared.Args = args; o.Connection.ShowVersion {
 					p.printVersion()
 				} else {
-					*code = p.runQuery(q)
+					*code = p.runQuery(subcommand)
 				}
 			}}
 		command.Flags().SortFlags = false
@@ -121,7 +136,7 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 	return root
 }
 
-// pluginHelp is what the plugin of kubectl does without a command.
+// pluginHelp prints the help or the version when the kubectl plugin is run without a command.
 func (p *program) pluginHelp(root *cobra.Command, o *options.Options) {
 	if o.Connection.ShowVersion {
 		p.printVersion()
@@ -190,41 +205,44 @@ func writeCommands(w io.Writer, command *cobra.Command, except ...string) {
 	}
 }
 
-// runQuery runs such a command and returns the exit code: 0 after any answer, 2 for a wrong command line, and 1 for
-// other errors.
-func (p *program) runQuery(q query.Command) int {
-	o := q.Shared()
-	name := displayName(p.args[0]) + " " + o.Name
-	o.Connection.AsKubectl = true
+// runQuery runs one of the plugin's commands, such as status, and returns the exit code: 0 if the
+// command succeeds, whatever it finds, 2 for a usage error, and 1 for other errors.
+func (p *program) runQuery(command query.Command) int {
+	shared := command.Shared()
+	name := displayName(p.args[0]) + " " + shared.Name
+	shared.Connection.AsKubectl = true
 	query.RememberCommands()
-	var f options.Findings
-	q.ValidateArgs(&f)
-	o.ValidateShared(&f)
-	if len(f.Errs) > 0 {
-		p.printError(o.NewPage(), name, errors.Join(f.Errs...))
+
+	var findings options.Findings
+	command.ValidateArgs(&findings)
+	shared.ValidateShared(&findings)
+	if len(findings.Errs) > 0 {
+		p.printError(shared.NewPage(), name, errors.Join(findings.Errs...))
 		fmt.Fprintf(p.stderr, "See %s --help.\n", name)
 		return exitUsage
 	}
+
 	defer logs.FlushLogs()
-	logger, err := o.StartLog()
+	logger, err := shared.StartLog()
 	if err == nil {
-		for _, warning := range f.Warnings {
-			p.printError(o.NewPage(), name, errors.New("warning: "+warning))
+		for _, warning := range findings.Warnings {
+			p.printError(shared.NewPage(), name, errors.New("warning: "+warning))
 		}
-		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), o.Wait,
-			fmt.Errorf("timed out after %s (--wait)", o.Wait))
+		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), shared.Wait,
+			fmt.Errorf("timed out after %s (--wait)", shared.Wait))
 		defer cancel()
 
-		ctx, stopProgress := o.ShowProgress(ctx)
-		var a query.Answer
-		a, err = q.Answer(ctx)
+		ctx, stopProgress := shared.ShowProgress(ctx)
+		var answer query.Answer
+		answer, err = command.Answer(ctx)
 		stopProgress()
-		if a != nil {
-			err = errors.Join(o.Print(p.stdout, a), err)
+		if answer != nil {
+			err = errors.Join(shared.Print(p.stdout, answer), err)
 		}
 	}
+
 	if err != nil {
-		p.printError(o.NewPage(), name, err)
+		p.printError(shared.NewPage(), name, err)
 		return exitError
 	}
 	return exitOK

@@ -35,25 +35,29 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// builder makes the controllers for a connected driver.
+// builder constructs the sidecar's controllers once the CSI driver is connected, and gives each one
+// its API clients, informers and options.
 type builder struct {
 	*sidecar
 	driver    *driver.Driver
 	informers *cluster.Informers
 	reader    *lookup.Reader
 	settings  provisioning.Settings
-	holder    host.Holder // identifies this process in leases
-	// background tasks run on a standby too. They start before the controllers and end after them.
+	// holder identifies this process as the holder of Leases.
+	holder host.Holder
+	// background lists the tasks that run whether or not this process is the leader. They start
+	// before the controllers and stop after them.
 	background []task
 }
 
-// task runs until its context ends.
+// task is a named function that runs until its context ends.
 type task struct {
 	name string
 	run  func(context.Context)
 }
 
-// newHolder returns the identity of this process, and takes the process lock if it can.
+// newHolder returns this process's identity for Leases. It also tries to take a lock within the pod,
+// which proves that the pod's earlier processes have exited, so that their Leases are free.
 func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
 	if simulation := host.Simulated(ctx); simulation != nil {
 		return simulation.Holder
@@ -78,7 +82,8 @@ func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Cac
 	}
 }
 
-// provision returns the controllers that create and delete volumes. They tell capacity of each volume.
+// provision returns the controller that creates volumes and the one that deletes them. If the
+// capacity controller is enabled, they notify it of each volume.
 func (b *builder) provision(ctx context.Context, capacity controller) (*provisioner.Controller, controller, error) {
 	work := &b.options.Work
 	recorder := events.NewRecorder(b.recorder(), b.events.Recorder(wellknown.EventComponent))
@@ -91,6 +96,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	if observer, enabled := capacity.(shared.Observer); enabled {
 		parts.Observer = observer
 	}
+
 	ownership, err := b.ownership(ctx, recorder)
 	if err != nil {
 		return nil, nil, err
@@ -115,6 +121,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	if b.options.Provisioning.QuietEvents {
 		recorder.DropRepeated(creation.Progress)
 	}
+
 	deletion, err := deleter.New(deleter.Config{
 		Parts:     parts,
 		Informers: b.informers,
@@ -126,7 +133,8 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	return creation, deletion, err
 }
 
-// These are found by type assertions, which would fail in silence.
+// The code looks for these interfaces with type assertions, so without these checks a changed method
+// would silently disable a feature.
 var (
 	_ deleter.Operations      = (*provisioner.Controller)(nil)
 	_ optional.Rebinder       = (*provisioner.Controller)(nil)
@@ -138,7 +146,8 @@ var (
 	_ optional.Reconnector    = (*driver.Driver)(nil)
 )
 
-// capacity returns the controller of CSIStorageCapacity objects. It reads their owner from the API server.
+// capacity returns the controller that publishes CSIStorageCapacity objects. It looks up the owner
+// for their ownerReferences in the API server.
 func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {
 	o := b.options.Capacity
 	env := b.options.Environment
@@ -146,12 +155,14 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		return disabled{}, nil
 	}
 	if !b.driver.Identity().Controller.Has(csi.ControllerServiceCapability_RPC_GET_CAPACITY) {
-		klog.FromContext(ctx).Info("Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity anyway")
+		klog.FromContext(ctx).Info(
+			"Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity anyway")
 	}
+
 	findOwner := func(ctx context.Context) (*metav1.OwnerReference, error) {
 		return cluster.Owner(ctx, cluster.OwnerConfig{
 			Metadata:  b.clients.Metadata,
-			Discovery: b.clients.Core.Discovery(), // The writes for a dead owner can use up the capacity client's rate.
+			Discovery: b.clients.Core.Discovery(), // Writes for a deleted owner can use up the capacity client's QPS.
 			Namespace: env.Namespace,
 			Pod:       env.PodName,
 			Level:     o.OwnerLevel,
@@ -161,6 +172,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
+
 	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // an index of a cache has no context
 		Client:     b.clients.Capacity,
 		DriverName: b.settings.Driver,
@@ -170,12 +182,14 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
-	// Only the capacity controller waits for this cache: claims are served even if the objects cannot be read.
+	// Only the capacity controller waits for this cache, so PVCs are provisioned even if the objects
+	// cannot be listed.
 	b.background = append(b.background, task{"capacity objects", objects.RunWithContext})
 	metrics, err := capacity.NewMetrics(b.kubeRegistry.Register)
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
+
 	return capacity.New(capacity.Config{
 		Driver:                   b.driver,
 		Segments:                 topology,
@@ -196,7 +210,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	})
 }
 
-// cloneProtection returns the controller that removes the finalizer from the sources of clones.
+// cloneProtection returns the controller that removes the finalizer from the source PVC of a clone.
 func (b *builder) cloneProtection(provision *provisioner.Controller) (controller, error) {
 	if !b.settings.Capabilities.Clone {
 		return disabled{}, nil
@@ -215,12 +229,15 @@ func (b *builder) cloneProtection(provision *provisioner.Controller) (controller
 	})
 }
 
-// helpers returns the remaining controllers. The node clean-up has a lease of its own, and so runs in the background.
+// helpers returns the snapshot sweep and two controllers that only record events: one while the
+// driver is disconnected, and one about mistaken settings on StorageClasses and PVCs. It also adds
+// the node cleanup, which has its own Lease and therefore runs as a background task.
 func (b *builder) helpers(provision *provisioner.Controller) (controller, error) {
 	snapshots, err := b.snapshotProtection()
 	if err != nil {
 		return nil, err
 	}
+
 	away, err := driveraway.New(driveraway.Config{
 		Driver:   b.settings.Driver,
 		Away:     b.driver.Away,
@@ -232,6 +249,7 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 	if err != nil {
 		return nil, err
 	}
+
 	mistakes, err := settingwatch.New(settingwatch.Config{
 		Settings: b.settings,
 		Cache:    b.informers,
@@ -245,7 +263,8 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 	return controllers{snapshots, away, mistakes}, b.addNodeCleanup()
 }
 
-// snapshotProtection returns the controller that sweeps orphaned finalizers from the sources of restores.
+// snapshotProtection returns the controller that periodically removes the finalizers that restores
+// have left behind on VolumeSnapshots.
 func (b *builder) snapshotProtection() (controller, error) {
 	if !b.settings.Capabilities.Snapshot || b.options.Work.SnapshotSweep <= 0 {
 		return disabled{}, nil
@@ -262,7 +281,7 @@ func (b *builder) snapshotProtection() (controller, error) {
 	})
 }
 
-// syncCaches starts the background tasks, and waits until the shared informers have listed their objects.
+// syncCaches starts the background tasks and waits until the shared informers have synced.
 func (b *builder) syncCaches(ctx context.Context) error {
 	b.addReady("caches", func() error {
 		if missing := b.informers.Missing(); len(missing) > 0 {
@@ -280,7 +299,7 @@ func (b *builder) syncCaches(ctx context.Context) error {
 	return b.informers.WaitForSync(ctx)
 }
 
-// grants returns nil unless sources may be in other namespaces.
+// grants returns the lookup for ReferenceGrants, or nil if cross-namespace data sources are disabled.
 func (b *builder) grants() source.Grants {
 	if !b.settings.CrossNamespace {
 		return nil
@@ -295,7 +314,7 @@ func (b *builder) pod() *corev1.ObjectReference {
 	return &corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: namespace, Name: b.holder.Pod()}
 }
 
-// recorder returns the recorder of events about claims.
+// recorder returns the event recorder for PVCs, whose source component is named after the driver.
 func (b *builder) recorder() record.EventRecorder {
 	return b.events.Recorder(events.Component(b.settings.Driver, b.options.Environment.Hostname))
 }

@@ -1,10 +1,10 @@
-// Package app is the program csi-provisioner, and the package with which a CSI driver embeds it. The other packages of
-// this module are its parts; an embedding program does not need to know them.
+// Package app is the program csi-provisioner, and the package with which a CSI driver embeds it. The
+// other packages of this module are its parts; an embedding program does not need to know them.
 //
 // # Embedding
 //
-// Get the defaults from [NewOptions], change fields of the [Options] or let [Options.AddFlags] offer them as flags, and
-// call [Run]:
+// Get the defaults from [NewOptions], change fields of the [Options] or let [Options.AddFlags] offer
+// them as flags, and call [Run]:
 //
 //	options := app.NewOptions(app.ReadEnvironment(os.Getenv, process.ServiceAccountDir))
 //	options.Connection.CSIAddress = "/csi/csi.sock"
@@ -16,18 +16,18 @@
 // log and the Go runtime stay yours. [Main] sets those too, and runs the whole command line with the
 // diagnostic commands.
 //
-// The driver is still called through its Unix socket. Run waits for it to appear, and needs it until it returns, so stop
-// the driver's server last. Several sidecars may run in one process, for different drivers.
+// The driver is still called through its Unix socket. Run waits for it to appear, and needs it until
+// it returns, so stop the driver's server last. Several sidecars may run in one process, for
+// different drivers.
 //
-// The pod needs what the sidecar's container would: the rights of deploy/kubernetes, and the variables NODE_NAME for
-// node deployment, and POD_NAME and NAMESPACE for storage capacity.
+// The pod needs what the sidecar's container would: the rights of deploy/kubernetes, and the
+// variables NODE_NAME for node deployment, and POD_NAME and NAMESPACE for storage capacity.
 //
 // Build with -tags=grpcnotrace. Without it gRPC imports html/template, and the binary is much larger.
 //
 // # Reading the code
 //
-// Start at wire in run.go: it connects the driver, the informers, the controllers and the leader
-// election.
+// Start at wire in run.go: it connects the driver, the informers, the controllers and the leader election.
 //
 //   - What wire calls: sidecar.go makes the clients and connects to the driver, controllers.go builds
 //     the controllers, and election.go starts them once this process leads. node.go adds node

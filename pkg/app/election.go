@@ -15,8 +15,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// prepareElection returns the Leader, nil without leader election. The lease is read while the caches are filled, which
-// saves a round trip when the control plane is slow. It is acquired only afterwards.
+// prepareElection sets up leader election, or returns nil if it is disabled. It starts to read the
+// leader Lease while the informers sync, which saves a round trip when the control plane is slow. The
+// Lease is acquired only later, by runAsLeader.
 func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error) {
 	if !b.options.Election.Enabled {
 		return nil, nil //nolint:nilnil // there is no election
@@ -30,8 +31,8 @@ func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error)
 	return leader, nil
 }
 
-// newLeader returns a Leader whose checks are served. Call it before the caches sync, or a process that may not use the
-// lease is ready for a moment afterwards.
+// newLeader creates the leader elector and registers its health and readiness checks. Call it before
+// the caches sync. Otherwise a process that has no access to the Lease would briefly report ready.
 func (b *builder) newLeader() (*election.Leader, error) {
 	leader, err := election.NewLeader(b.leaderConfig())
 	if err != nil {
@@ -44,18 +45,21 @@ func (b *builder) newLeader() (*election.Leader, error) {
 	return leader, nil
 }
 
-// runAsLeader starts the controllers: when this process holds the lease, or at once if leader is nil.
+// runAsLeader starts the controllers once this process holds the Lease, or at once if leader is nil.
 func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all controllers) {
 	if simulation := host.Simulated(ctx); simulation != nil {
-		simulation.Wired(b, all)
+		simulation.Wired(b, all) // Tests that simulate a process inspect its parts.
 	}
 
+	// A previous leader's last writes may not be in the caches yet. CatchUp finds out which resource
+	// versions the caches must reach.
 	run := func(stop, work context.Context) error {
 		var reading sync.WaitGroup
 		reading.Go(func() { b.informers.CatchUp(stop) })
 		defer reading.Wait()
 		return all.Run(stop, work)
 	}
+
 	if leader == nil {
 		b.group.Go(ctx, "controllers", func(stop context.Context) error {
 			work, release := loop.Drain(stop, b.options.Work.DrainTimeout)
@@ -68,8 +72,8 @@ func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all 
 	b.group.Go(ctx, "leader election", func(stop context.Context) error { return leader.Run(stop, run) })
 }
 
-// gate blocks while no new work may start: a cache was ahead of the API server, the leader lease may have expired, or
-// the driver is not connected.
+// gate blocks while the controllers must not start new work: while a cache that was ahead of the API
+// server hasn't been relisted, the leader Lease may have expired, or the driver is disconnected.
 func (b *builder) gate(ctx context.Context) error {
 	if b.informers != nil {
 		if err := b.informers.Gate(ctx); err != nil {
@@ -84,8 +88,8 @@ func (b *builder) gate(ctx context.Context) error {
 	return b.driver.Gate(ctx)
 }
 
-// mayCall returns an error if a call of the driver would not be sent. One that waits for a renewal of the leader
-// lease is sent.
+// mayCall returns an error if a CSI call would not be sent, because the driver is disconnected or the
+// leader Lease is lost. A call that only has to wait for the Lease to be renewed is allowed.
 func (b *builder) mayCall() error {
 	if err := checkConnected(b.driver); err != nil {
 		return err
@@ -96,7 +100,8 @@ func (b *builder) mayCall() error {
 	return nil
 }
 
-// leaderConfig describes the leader lease. A standby does not contend for it while its driver is not connected.
+// leaderConfig returns the configuration of the leader Lease. A standby does not compete for the
+// Lease while its driver is disconnected.
 func (b *builder) leaderConfig() election.Config {
 	c := b.lease(b.settings.Driver)
 	c.LeaseDuration = b.options.Election.LeaseDuration
@@ -105,12 +110,13 @@ func (b *builder) leaderConfig() election.Config {
 	c.DrainTimeout = b.options.Work.DrainTimeout
 	c.Gate = b.driver.Gate
 	if !b.driver.Identity().Plugin.Has(csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS) {
+		// The annotation tells the check command that the driver has no topology.
 		c.Annotations = map[string]string{wellknown.AnnNoTopology: c.Identity}
 	}
 	return c
 }
 
-// lease describes a lease of this process without its durations.
+// lease returns the configuration that all elections of this process share. It sets no durations.
 func (b *builder) lease(lock string) election.Config {
 	return election.Config{
 		Leases:    b.clients.Lease.CoordinationV1(),
@@ -123,7 +129,8 @@ func (b *builder) lease(lock string) election.Config {
 	}
 }
 
-// operationsConfig describes the Leases of operations, with this process as their holder.
+// operationsConfig returns the configuration of the Leases in which this process records unfinished
+// CreateVolume operations, so that another process can finish them after a crash.
 func (b *builder) operationsConfig() *operations.Config {
 	c := b.options.OperationsConfig(b.clients, b.settings.Driver)
 	c.Identity = b.holder.Identity()

@@ -8,7 +8,8 @@ import (
 	cliflag "k8s.io/component-base/cli/flag"
 )
 
-// writeSections prints flags. component-base pads their names with spaces, which wrap in a narrow terminal.
+// writeSections prints the flags for --help, one section per group. It trims the trailing spaces with
+// which component-base pads flag names, because they would wrap in a narrow terminal.
 func writeSections(w io.Writer, sections cliflag.NamedFlagSets) {
 	var padded strings.Builder
 	cliflag.PrintSections(&padded, sections, helpWidth)

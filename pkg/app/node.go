@@ -17,16 +17,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The times of the clean-up lease are long, because an instance on each node contends for it.
+// With --node-deployment, a sidecar runs on every node, and one of them can be elected to clean up
+// after lost nodes. The durations of that election are long because every node takes part in it.
 const (
-	cleanupLease = time.Minute
-	cleanupRenew = 45 * time.Second
-	cleanupRetry = 15 * time.Second
-	// cleanupDrain bounds running requests after the lease is lost.
-	cleanupDrain = 10 * time.Second
+	cleanupLeaseDuration = time.Minute
+	cleanupRenewDeadline = 45 * time.Second
+	cleanupRetryPeriod   = 15 * time.Second
+	// cleanupDrainTimeout limits how long running requests may continue at shutdown.
+	cleanupDrainTimeout = 10 * time.Second
 )
 
-// ownership returns what decides in node deployment which node serves a claim; nil in central mode.
+// ownership returns the component that decides which PVCs this node provisions. It returns nil
+// without --node-deployment.
 func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (provisioner.Ownership, error) {
 	if !b.options.Node.Enabled {
 		return nil, nil //nolint:nilnil // central mode
@@ -44,6 +46,9 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 	if err != nil || !ownership.ImmediateBinding {
 		return ownership, err
 	}
+
+	// With immediate binding, no scheduler selects a node, so the nodes compete for each PVC. The
+	// list of nodes that run the driver lets them take turns.
 	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // nothing runs yet
 	if err != nil {
 		return nil, err
@@ -53,21 +58,27 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 	return ownership, nil
 }
 
-// addNodeCleanup adds the clean-up after lost nodes, if it is enabled. Of the instances of all nodes only the holder of
-// a separate lease does it.
+// addNodeCleanup adds the background task for --node-deployment-cleanup, which removes what lost
+// nodes leave behind. Only the instance that holds a separate cleanup Lease does that work.
 func (b *builder) addNodeCleanup() error {
 	if !b.options.Node.Enabled || !b.options.Node.Cleanup {
 		return nil
 	}
+
 	nodes, err := nodecleanup.New(nodecleanup.Config{
-		Cache: b.informers, Client: b.clients.Background, Recorder: b.events.Recorder(wellknown.EventComponent),
-		Driver: b.settings.Driver, InTree: b.settings.InTree, DeleteDelay: b.settings.DeleteDelay,
+		Cache:       b.informers,
+		Client:      b.clients.Background,
+		Recorder:    b.events.Recorder(wellknown.EventComponent),
+		Driver:      b.settings.Driver,
+		InTree:      b.settings.InTree,
+		DeleteDelay: b.settings.DeleteDelay,
 	})
 	if err != nil {
 		return err
 	}
 	leases, err := operations.NewSweeper(operations.SweeperConfig{
-		Leases: b.clients.Background.CoordinationV1().Leases(b.options.LeaseNamespace()), Nodes: b.clients.Metadata,
+		Leases: b.clients.Background.CoordinationV1().Leases(b.options.LeaseNamespace()),
+		Nodes:  b.clients.Metadata,
 		Driver: b.settings.Driver,
 	})
 	if err != nil {
@@ -76,40 +87,44 @@ func (b *builder) addNodeCleanup() error {
 	sweepers := controllers{nodes, leases}
 	if b.options.Capacity.Enabled {
 		objects, err := capacity.NewSweeper(capacity.SweeperConfig{
-			Client: b.clients.Capacity, Metadata: b.clients.Metadata, DriverName: b.settings.Driver,
-			Namespace: b.options.Environment.Namespace,
+			Client:     b.clients.Capacity,
+			Metadata:   b.clients.Metadata,
+			DriverName: b.settings.Driver,
+			Namespace:  b.options.Environment.Namespace,
 		})
 		if err != nil {
 			return err
 		}
 		sweepers = append(sweepers, objects)
 	}
+
+	// This elector is discarded. Creating it makes an invalid configuration fail at startup.
 	lease := b.cleanupLease()
 	if _, err := election.NewLeader(lease); err != nil {
 		return err
 	}
 	b.background = append(b.background, task{"node cleanup", func(ctx context.Context) {
 		if b.informers.WaitForSync(ctx) != nil {
-			return // syncCaches returns the error
+			return // syncCaches reports the same failure.
 		}
 		runWhileLeading(ctx, lease, sweepers.Run)
 	}})
 	return nil
 }
 
-// cleanupLease describes the lease of the clean-up.
+// cleanupLease returns the configuration of the election for the cleanup.
 func (b *builder) cleanupLease() election.Config {
 	c := b.lease(election.LeaseName(b.settings.Driver) + "-cleanup")
-	c.LeaseDuration = cleanupLease
-	c.RenewDeadline = cleanupRenew
-	c.RetryPeriod = cleanupRetry
-	c.Spread = cleanupRetry
-	c.DrainTimeout = cleanupDrain
+	c.LeaseDuration = cleanupLeaseDuration
+	c.RenewDeadline = cleanupRenewDeadline
+	c.RetryPeriod = cleanupRetryPeriod
+	c.Spread = cleanupRetryPeriod
+	c.DrainTimeout = cleanupDrainTimeout
 	return c
 }
 
-// runWhileLeading runs work whenever this process holds the lease, until ctx ends. When the lease is lost, it contends
-// again.
+// runWhileLeading runs work whenever this process holds the Lease, until ctx ends. If the Lease is
+// lost or work fails, it waits and then competes again.
 func runWhileLeading(ctx context.Context, lease election.Config, work func(stop, work context.Context) error) {
 	for ctx.Err() == nil {
 		leader, err := election.NewLeader(lease)

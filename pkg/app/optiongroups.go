@@ -8,124 +8,155 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// These structs repeat those of package internal/options, because the documentation of a type that is declared by an
-// internal one shows no fields. NewOptions converts between them, so the build fails if they differ.
+// These structs are the groups of [Options], with about one field per flag. They duplicate those in
+// internal/options, because Go's documentation shows no fields for a type that is defined from an
+// internal one. NewOptions converts between the two, so the build fails if they differ.
 
-// ConnectionOptions configure the connections to driver and API server, and the feature gates.
+// ConnectionOptions configure the connections to the driver and the API server, and the feature gates.
 type ConnectionOptions struct {
-	// CSIAddress is the driver's socket: an absolute path, alone or after unix:// (--csi-address).
+	// CSIAddress is the absolute path of the driver's socket, optionally after unix:// (--csi-address).
 	CSIAddress string
-	// Kubeconfig is a file (--kubeconfig), and Master the URL of the API server (--master). Inside of a cluster both may
-	// be empty.
-	Kubeconfig, Master string
-	// Limits are those of each client for provisioning (--kube-api-qps, --kube-api-burst). If both keep their defaults,
-	// node deployment uses lower ones; to have exactly the defaults there, set the flags.
+	// Kubeconfig is the path of a kubeconfig file (--kubeconfig). It may be empty inside a cluster.
+	Kubeconfig string
+	// Master is the URL of the API server (--master). It may be empty inside a cluster.
+	Master string
+	// Limits are the rate limits of each provisioning client (--kube-api-qps, --kube-api-burst). If
+	// both keep their defaults, node deployment uses lower ones. Set the flags to prevent that.
 	Limits cluster.Limits
-	// FeatureGates are the values of feature gates that are not the default, by name (--feature-gates).
+	// FeatureGates overrides the defaults of feature gates, by name (--feature-gates).
 	FeatureGates map[string]bool
 
-	// ShowVersion and SetMaxProcs are --version and --automaxprocs. Only Main acts on them.
-	ShowVersion, SetMaxProcs bool
-	// AsKubectl selects the kubeconfig as kubectl does: Kubeconfig has precedence over the variable KUBECONFIG, and
-	// ~/.kube/config is the default.
+	// ShowVersion prints the version instead of running (--version). Only Main acts on it.
+	ShowVersion bool
+	// SetMaxProcs makes GOMAXPROCS follow the CPU limit (--automaxprocs). Only Main acts on it.
+	SetMaxProcs bool
+	// AsKubectl selects the kubeconfig as kubectl does: Kubeconfig takes precedence over the
+	// KUBECONFIG variable, and ~/.kube/config is the default.
 	AsKubectl bool
-	// Context and As are like the flags of kubectl with these names.
-	Context, As string
+	// Context is the kubeconfig context to use, like kubectl's --context.
+	Context string
+	// As is the user to impersonate, like kubectl's --as.
+	As string
 }
 
 // ProvisioningOptions configure the CreateVolume requests and the PersistentVolumes.
 type ProvisioningOptions struct {
-	// Settings have most of these options. Run ignores Driver, InTree, Capabilities and Identity, which depend on the
-	// driver; CrossNamespace, which is a feature gate; and CreateMetadata and CopyToPV, which it takes from the keys below.
+	// Settings holds most of these options. Run ignores the fields that it derives itself: Driver,
+	// InTree, Capabilities and Identity from the driver, CrossNamespace from its feature gate, and
+	// CreateMetadata and CopyToPV from the lists below, whose patterns volume.ParseKeys reads.
 	provisioning.Settings
 	// QuietEvents drops events that repeat the last one of their object (--quiet-events).
 	QuietEvents bool
-	// CreateAnnotations and CreateLabels are the keys of the claim that are sent to the driver
-	// (--create-metadata-annotations, --create-metadata-labels). CopyAnnotations and CopyLabels are those that the
-	// PersistentVolume gets (--pv-copy-annotations, --pv-copy-labels). All are patterns as volume.ParseKeys reads them.
-	CreateAnnotations, CreateLabels, CopyAnnotations, CopyLabels []string
+	// CreateAnnotations selects PVC annotations to send to the driver (--create-metadata-annotations).
+	CreateAnnotations []string
+	// CreateLabels selects PVC labels to send to the driver (--create-metadata-labels).
+	CreateLabels []string
+	// CopyAnnotations selects PVC annotations to copy to the PV (--pv-copy-annotations).
+	CopyAnnotations []string
+	// CopyLabels selects PVC labels to copy to the PV (--pv-copy-labels).
+	CopyLabels []string
 }
 
 // WorkOptions configure concurrency, timeouts and retries.
 type WorkOptions struct {
-	// Timeout is the deadline of a CSI call, above zero (--timeout).
+	// Timeout is the timeout of a CSI call (--timeout). It must be positive.
 	Timeout time.Duration
-	// Timeouts replace it for some calls.
+	// Timeouts override Timeout for some kinds of calls.
 	Timeouts driver.Timeouts
-	// RetryStart and RetryMax bound the exponential backoff (--retry-interval-start, --retry-interval-max). Both are
-	// above zero, and RetryMax may be the smaller one.
-	RetryStart, RetryMax time.Duration
-	// CreateWorkers serve claims (--create-threads), and DeleteWorkers PersistentVolumes (--delete-threads). Zero means
-	// Workers (--worker-threads). If that is zero too, there are none.
-	Workers, CreateWorkers, DeleteWorkers int
-	// MaxCreatesPerSource limits concurrent CreateVolume calls from one source; 0 means no limit (--max-creates-per-source).
+	// RetryStart is the initial backoff (--retry-interval-start). It must be positive.
+	RetryStart time.Duration
+	// RetryMax caps the exponential backoff (--retry-interval-max). It must be positive, but may be
+	// less than RetryStart.
+	RetryMax time.Duration
+	// Workers is the default for the next two fields (--worker-threads). Zero means no workers.
+	Workers int
+	// CreateWorkers is the number of workers for PVCs (--create-threads). Zero means Workers.
+	CreateWorkers int
+	// DeleteWorkers is the number of workers for PVs (--delete-threads). Zero means Workers.
+	DeleteWorkers int
+	// MaxCreatesPerSource limits concurrent CreateVolume calls from one data source
+	// (--max-creates-per-source). Zero means no limit.
 	MaxCreatesPerSource int
-	// CloneWorkers remove finalizers from the sources of clones; 0 disables that (--cloning-protection-threads).
+	// CloneWorkers is the number of workers that remove finalizers from the sources of clones
+	// (--cloning-protection-threads). Zero disables them.
 	CloneWorkers int
-	// SnapshotSweep is the interval of the sweep for orphaned finalizers on VolumeSnapshots; 0 or less disables it
-	// (--snapshot-orphan-sweep-interval).
+	// SnapshotSweep is the interval between sweeps for leftover finalizers on VolumeSnapshots
+	// (--snapshot-orphan-sweep-interval). Zero or less disables the sweep.
 	SnapshotSweep time.Duration
-	// OperationLeases records each CreateVolume operation in a Lease, so that a crash leaks no volume (--operation-leases).
+	// OperationLeases records each CreateVolume operation in a Lease, so that a crash leaks no volume
+	// (--operation-leases).
 	OperationLeases bool
-	// DrainTimeout limits the time for running CSI calls, and for saving their PersistentVolumes, after the context of
-	// Run has ended (--shutdown-drain-timeout).
+	// DrainTimeout is how long running CSI calls have to finish and save their PVs after Run's
+	// context has ended (--shutdown-drain-timeout).
 	DrainTimeout time.Duration
 }
 
 // CapacityOptions configure CSIStorageCapacity objects.
 type CapacityOptions struct {
-	// Enabled publishes the objects (--enable-capacity). Without it the other fields are neither used nor validated.
+	// Enabled publishes the objects (--enable-capacity). If false, the other fields are ignored.
 	Enabled bool
-	// OwnerLevel selects the owner of the objects: 0 the pod, n its n-th controller, negative none (--capacity-ownerref-level).
+	// OwnerLevel selects the objects' owner (--capacity-ownerref-level): 0 is the pod, 1 its
+	// controller, and so on. A negative value means no owner.
 	OwnerLevel int
-	// PollInterval is the interval of GetCapacity calls for an object, above zero (--capacity-poll-interval).
+	// PollInterval is the interval between GetCapacity calls for each object
+	// (--capacity-poll-interval). It must be positive.
 	PollInterval time.Duration
-	// Workers is the number of concurrent workers; 0 disables them (--capacity-threads).
+	// Workers is the number of concurrent workers (--capacity-threads). Zero disables them.
 	Workers int
-	// ImmediateBinding also publishes for StorageClasses with immediate binding (--capacity-for-immediate-binding).
+	// ImmediateBinding includes classes with immediate binding (--capacity-for-immediate-binding).
 	ImmediateBinding bool
-	// RespectAllowedTopologies omits segments that are not in the allowedTopologies of the StorageClass
-	// (--capacity-respect-allowed-topologies).
+	// RespectAllowedTopologies omits topology segments that are not in the StorageClass's
+	// allowedTopologies (--capacity-respect-allowed-topologies).
 	RespectAllowedTopologies bool
-	// Limits are those of the client for these objects (--kube-api-capacity-qps, --kube-api-capacity-burst). Node
-	// deployment lowers their defaults like those of ConnectionOptions.Limits.
+	// Limits are the rate limits of the client for these objects (--kube-api-capacity-qps,
+	// --kube-api-capacity-burst). Node deployment lowers the defaults, as for ConnectionOptions.Limits.
 	Limits cluster.Limits
 }
 
 // NodeOptions configure node deployment, with one instance on each node.
 type NodeOptions struct {
-	// Enabled serves only the node that the variable NODE_NAME names (--node-deployment). Without it the other fields are
-	// not used.
+	// Enabled restricts the sidecar to the node in the NODE_NAME variable (--node-deployment). If
+	// false, the other fields are ignored.
 	Enabled bool
-	// ImmediateBinding contends with the other nodes for claims with immediate binding (--node-deployment-immediate-binding).
+	// ImmediateBinding makes this node compete with the others for PVCs with immediate binding
+	// (--node-deployment-immediate-binding).
 	ImmediateBinding bool
-	// BaseDelay and MaxDelay bound the delay before that, and are not negative (--node-deployment-base-delay,
-	// --node-deployment-max-delay).
-	BaseDelay, MaxDelay time.Duration
+	// BaseDelay is the longest wait before the first attempt to take such a PVC
+	// (--node-deployment-base-delay). It doubles with each conflict, and must not be negative.
+	BaseDelay time.Duration
+	// MaxDelay caps that doubling (--node-deployment-max-delay). It must not be negative.
+	MaxDelay time.Duration
 	// Cleanup elects one instance to clean up after lost nodes (--node-deployment-cleanup).
 	Cleanup bool
 }
 
 // ElectionOptions configure leader election.
 type ElectionOptions struct {
-	// Enabled runs the controllers only while this process holds the lease (--leader-election).
+	// Enabled runs the controllers only while this process holds the leader Lease (--leader-election).
 	Enabled bool
-	// Namespace has the lease, and the Leases of operations (--leader-election-namespace). Empty means that of the pod,
-	// else "default".
+	// Namespace contains the leader Lease and the Leases that record CreateVolume operations
+	// (--leader-election-namespace). It defaults to the pod's namespace, or else to "default".
 	Namespace string
-	// LeaseDuration > RenewDeadline > 1.2 × RetryPeriod > 0 (--leader-election-lease-duration,
-	// --leader-election-renew-deadline, --leader-election-retry-period).
-	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
-	// Labels are those of the lease (--leader-election-labels).
+	// LeaseDuration is how long other replicas wait after the last renewal
+	// (--leader-election-lease-duration). It must be at least 1s, and exceed RenewDeadline.
+	LeaseDuration time.Duration
+	// RenewDeadline is the deadline for renewing the Lease (--leader-election-renew-deadline). It
+	// must exceed 1.2 times RetryPeriod.
+	RenewDeadline time.Duration
+	// RetryPeriod is the interval between attempts to acquire or renew the Lease
+	// (--leader-election-retry-period). It must be positive.
+	RetryPeriod time.Duration
+	// Labels are added to the Leases (--leader-election-labels).
 	Labels map[string]string
 }
 
 // HTTPOptions configure the HTTP server for metrics and health checks.
 type HTTPOptions struct {
-	// Address is host:port or :port; empty means no server (--http-endpoint). MetricsAddress is an older name of the same
-	// (--metrics-address).
-	Address, MetricsAddress string
-	// MetricsPath begins with "/" and collides with no other path (--metrics-path).
+	// Address is the server's host:port or :port (--http-endpoint). Empty means no server.
+	Address string
+	// MetricsAddress is the older form of Address (--metrics-address). Set only one of the two.
+	MetricsAddress string
+	// MetricsPath must begin with "/" and not collide with the server's other paths (--metrics-path).
 	MetricsPath string
 	// Pprof serves /debug/pprof/ (--enable-pprof).
 	Pprof bool
@@ -133,6 +164,7 @@ type HTTPOptions struct {
 
 // TracesOptions configure the export of traces.
 type TracesOptions struct {
-	// Endpoint is the collector, as trace.ParseEndpoint reads it; empty means no traces (--otlp-endpoint).
+	// Endpoint is the collector's address, in a form that trace.ParseEndpoint accepts
+	// (--otlp-endpoint). Empty disables tracing.
 	Endpoint string
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
-// Options configure one sidecar. NewOptions returns the defaults. Flags change them, and so may a program that embeds
-// the sidecar. Run does not change them. Each field names its flag, for which "csi-provisioner run --help" gives the default.
+// Options configure one sidecar. NewOptions returns the defaults, which flags or an embedding program
+// can then change. Run does not modify them. The comment of each field names its flag, and
+// "csi-provisioner run --help" shows the default.
 type Options struct {
-	// Version of the program, for the API server and for traces.
+	// Version is the program's version, which is reported to the API server and in traces.
 	Version string
-	// Environment has the environment variables and other properties of the process.
+	// Environment holds the environment variables and other properties of the process.
 	Environment Environment
 
 	Connection   ConnectionOptions
@@ -29,11 +30,11 @@ type Options struct {
 	flags options.Flags
 }
 
-// Environment is the configuration outside of the command line. ReadEnvironment returns it.
+// Environment is the configuration that does not come from flags. Use ReadEnvironment to get one.
 type Environment struct{ values options.Environment }
 
-// ReadEnvironment reads variables by getenv, normally os.Getenv, and the files of the service account from accountDir,
-// normally process.ServiceAccountDir.
+// ReadEnvironment reads environment variables with getenv, which is normally os.Getenv, and the
+// service account's files from accountDir, which is normally process.ServiceAccountDir.
 func ReadEnvironment(getenv func(string) string, accountDir string) Environment {
 	return Environment{options.ReadEnvironment(getenv, accountDir)}
 }
@@ -59,10 +60,12 @@ func NewOptions(env Environment) *Options {
 // flags, such as -v and --logging-format, but only [Main] acts on those.
 func (o *Options) AddFlags(flags *pflag.FlagSet) { o.internal().AddFlags(flags) }
 
-// Validate returns warnings, one line each, and joins all errors of flags and environment. It does no I/O.
+// Validate checks the options and the environment without any I/O. It returns one-line warnings, and
+// all errors joined into one.
 func (o *Options) Validate() (warnings []string, err error) { return o.internal().Validate() }
 
-// internal returns a copy in the form that the sidecar shares with the other commands, whose methods are no API.
+// internal converts o to the type that the sidecar shares with the diagnostic commands. That type is
+// separate so that its methods stay out of the public API.
 func (o *Options) internal() *options.Options {
 	return &options.Options{
 		Version:      o.Version,

@@ -25,19 +25,25 @@ const (
 	exitUsage = 2
 )
 
-// program is the process with its environment, which tests replace.
+// program holds what Main takes from the operating system, such as the arguments and the output
+// streams, so that tests can replace it.
 type program struct {
-	args           []string
-	stdout, stderr io.Writer
-	getenv         func(string) string
-	accountDir     string // of the service account
-	terminationLog string // file that the kubelet reads
+	args   []string
+	stdout io.Writer
+	stderr io.Writer
+	getenv func(string) string
+	// accountDir is the directory with the service account's files.
+	accountDir string
+	// terminationLog is the file from which the kubelet reads the container's termination message.
+	terminationLog string
 	version        string
 	run            func(context.Context, *options.Options) error
-	exit           func(code int) // ends the process at the second signal
+	// exit ends the process when a second signal arrives during shutdown.
+	exit func(code int)
 }
 
-// serve is the command run. It returns the exit code.
+// serve implements the run command. It runs the sidecar until a signal arrives or a part fails, and
+// returns the exit code.
 func (p *program) serve(o *options.Options) int {
 	defer logs.FlushLogs()
 	logger, err := setUp(o)
@@ -48,12 +54,14 @@ func (p *program) serve(o *options.Options) int {
 		p.terminationMessage(err)
 		return exitError
 	}
+
 	ctx, cancel := process.Signals(klog.NewContext(context.Background(), logger), func(s os.Signal) {
 		logger.Error(nil, "Second signal, exiting immediately", "signal", s.String())
 		logs.FlushLogs()
 		p.exit(exitError)
 	})
 	defer cancel()
+
 	if err := p.run(ctx, o); err != nil {
 		logger.Error(err, "Ending")
 		p.terminationMessage(err)
@@ -63,29 +71,32 @@ func (p *program) serve(o *options.Options) int {
 	return exitOK
 }
 
-// setUp configures logging and the Go runtime. The error joins all errors of flags and environment.
+// setUp validates the options, and configures logging and the Go runtime. It returns all
+// configuration errors joined into one.
 func setUp(o *options.Options) (klog.Logger, error) {
-	warnings, problem := o.Validate()
-	// Validate has reported a wrong logging configuration, which is not applied.
+	warnings, problems := o.Validate()
+	// An invalid logging configuration is not applied. Validate has already reported it.
 	if len(logsapi.Validate(o.Logging, nil, nil)) == 0 {
 		if err := logsapi.ValidateAndApply(o.Logging, nil); err != nil {
-			problem = errors.Join(problem, fmt.Errorf("logging configuration: %w", err))
+			problems = errors.Join(problems, fmt.Errorf("logging configuration: %w", err))
 		}
 	}
+
 	logger := klog.Background()
 	logger.Info("Version", "version", o.Version)
 	logger.Info("Options", "given", o.Given())
 	logWarnings(logger, warnings)
-	if problem == nil {
+	if problems == nil {
 		setUpRuntime(logger, o)
 	}
-	return logger, problem
+	return logger, problems
 }
 
-// printError prints an error on an empty page, with the name of the command before each line.
+// printError writes err to stderr through page, which must be empty. It prefixes each line with the
+// command's name, unless the line suggests a command to run.
 func (p *program) printError(page *query.Page, command string, err error) {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		if query.HasCommand(line) { // Only a paragraph gives a command a line of its own.
+		if query.HasCommand(line) { // Textf, unlike Linef, puts the suggested command on its own line.
 			page.Textf("%s", line)
 		} else {
 			page.Linef("%s: %s", command, line)
@@ -94,14 +105,16 @@ func (p *program) printError(page *query.Page, command string, err error) {
 	fmt.Fprint(p.stderr, page.String())
 }
 
-// terminationMessage writes err to the termination log of the container. Outside of a container there is none.
+// terminationMessage writes err to the container's termination log. A failure is only logged, because
+// that file doesn't exist outside a container.
 func (p *program) terminationMessage(err error) {
 	if err := process.WriteTermination(p.terminationLog, err.Error()); err != nil {
 		klog.Background().V(4).Info("Cannot write the termination message", "reason", err.Error())
 	}
 }
 
-// displayName returns the name by which the program was called: that of its file, or "kubectl" with that of the plugin.
+// displayName returns the program's name as a user types it. For a file that is named like a kubectl
+// plugin, that is for example "kubectl csi-provisioner".
 func displayName(file string) string {
 	name := filepath.Base(file)
 	if plugin, ok := strings.CutPrefix(name, "kubectl-"); ok {
@@ -113,7 +126,8 @@ func displayName(file string) string {
 // isPlugin reports whether the program was called as a plugin of kubectl.
 func isPlugin(file string) bool { return strings.HasPrefix(displayName(file), "kubectl ") }
 
-// invocation returns how a printed command runs this program. It keeps a path, because the file may not be in the PATH.
+// invocation returns the start of a suggested command that runs this program. Except for the plugin,
+// it keeps the file's directory, which may not be in PATH.
 func invocation(file string) string {
 	if isPlugin(file) {
 		return displayName(file)

@@ -34,12 +34,15 @@ func logWarnings(logger klog.Logger, warnings []string) {
 	}
 }
 
-// run is Run for a process in which setUp has validated the options and configured the Go runtime.
+// run is Main's counterpart of Run. It expects that setUp has validated the options and configured
+// the Go runtime.
 func run(ctx context.Context, o *options.Options) error {
 	userChoseProcs := o.Environment.GOMAXPROCS != "" || o.Connection.SetMaxProcs
 	return runSidecar(ctx, o, !userChoseProcs)
 }
 
+// runSidecar starts the sidecar and blocks until it has stopped. If reduceProcs is true, it lowers
+// GOMAXPROCS after startup.
 func runSidecar(ctx context.Context, o *options.Options, reduceProcs bool) error {
 	group, ctx := process.NewGroup(ctx)
 	if err := wire(ctx, o, group); err != nil {
@@ -80,7 +83,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	helpers, err := b.helpers(provision) // snapshot protection, node clean-up, events while the driver is away
+	helpers, err := b.helpers(provision) // snapshot sweep, node cleanup, warning events
 	if err != nil {
 		return err
 	}
@@ -89,7 +92,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	// A standby has its caches filled, so that it takes over without delay.
+	// The caches sync before the election, so that a standby can take over without delay.
 	if err := b.syncCaches(ctx); err != nil {
 		return err
 	}
@@ -97,23 +100,23 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	return nil
 }
 
-// controller is implemented by all controllers. Run starts no new work after stop has ended, and cancels running work
-// with work.
+// controller is implemented by all controllers. Run starts no new work once the stop context ends,
+// and cancels running work when the work context ends.
 type controller interface {
 	Run(stop, work context.Context) error
 }
 
-// disabled stands for a controller that the options or the driver do not call for.
+// disabled replaces a controller that is turned off, or that the driver doesn't need.
 type disabled struct{}
 
 // Run implements controller.
 func (disabled) Run(_, _ context.Context) error { return nil }
 
-// controllers run as one.
+// controllers combines several controllers into one.
 type controllers []controller
 
-// Run runs the controllers concurrently and returns when all have ended. If one fails or panics, it stops the others,
-// so that all of them are started again.
+// Run runs the controllers concurrently and returns when all have ended. If one fails or panics, Run
+// stops the others, so that they can all be restarted together.
 func (all controllers) Run(stop, work context.Context) error {
 	stop, fail := context.WithCancelCause(stop)
 	defer fail(context.Canceled)

@@ -16,42 +16,43 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
+// These constants tune the Go runtime for a sidecar that should use little memory and CPU.
 const (
-	// gcPercent is the heap growth in percent that triggers a garbage collection. Go's default of 100 needs more memory
-	// for a few percent less CPU; below 75 the CPU use grows faster than the memory falls.
+	// gcPercent is the value of GOGC. Go's default of 100 saves a few percent of CPU but needs more
+	// memory. Below 75, CPU use grows faster than memory use falls.
 	gcPercent = 75
-	// limitShare is the part of the container's memory limit that becomes GOMEMLIMIT.
-	limitShare = 0.9
-	// executableBytes is the room that GOMEMLIMIT leaves for the pages of the executable. They count against the
-	// container's limit too, and without room the kernel keeps evicting them and reading them back.
+	// memoryLimitFraction is the part of the container's memory limit that becomes GOMEMLIMIT.
+	memoryLimitFraction = 0.9
+	// executableBytes is the room that GOMEMLIMIT leaves for the executable's pages. They also count
+	// against the container's limit, and without room the kernel keeps evicting and rereading them.
 	executableBytes = 24 << 20
 	// maxStartupProcs limits GOMAXPROCS during startup, when the caches decode their lists in parallel.
 	maxStartupProcs = 4
-	// procs is GOMAXPROCS after startup. One processor is enough for hundreds of volumes a second. More of them cost
-	// wake-ups of idle threads: 15 % of the CPU on two cores, and more on bigger nodes.
-	procs = 1
-	// settleDelay is how long startup continues after the caches have synced. In that time the controllers go through
-	// all cached objects, and serve the PVCs that have been waiting.
+	// steadyProcs is GOMAXPROCS after startup. One processor handles hundreds of volumes a second. With
+	// more, waking idle threads costs 15% of the CPU time on two cores, and more on bigger nodes.
+	steadyProcs = 1
+	// settleDelay is how long startup continues after the caches have synced. In that time, the
+	// controllers process all cached objects and provision the PVCs that have been waiting.
 	settleDelay = time.Second
-	// busyBytes is how much the process allocates within settleDelay, at least, while the controllers
-	// are still going through a large cache. maxSettleDelays ends the wait for that to stop.
-	busyBytes       = 16 << 20
+	// busyBytes is the allocation per settleDelay at which the controllers count as still busy.
+	busyBytes = 16 << 20
+	// maxSettleDelays limits how many times settleRuntime waits for busy controllers.
 	maxSettleDelays = 30
 )
 
-// silenceGRPC discards the log of gRPC, which has a format of its own; package driver logs failed connections. The
-// logger is global and not guarded, so only Main may replace it, before gRPC is used.
+// silenceGRPC discards gRPC's log, which has its own format. Package driver logs failed connections
+// instead. The logger is an unsynchronized global, so only Main may replace it, before gRPC is used.
 func silenceGRPC() {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 }
 
-// setUpRuntime configures the Go runtime.
+// setUpRuntime configures memory limits, GOMAXPROCS and heap profiling at startup.
 func setUpRuntime(logger klog.Logger, o *options.Options) {
 	// A privileged container sees the cgroups of the whole node. FromCgroup finds its own among them.
 	setUpMemory(logger, o.Environment, memlimit.FromCgroup)
 	setUpProcs(logger, o.Environment, o.Connection.SetMaxProcs)
 	if !o.HTTP.Pprof {
-		runtime.MemProfileRate = 0 // nobody can read the heap profile, whose table takes a megabyte
+		runtime.MemProfileRate = 0 // Nobody can read the heap profile, and its table takes a megabyte.
 	}
 }
 
@@ -63,6 +64,7 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 	if env.GOMEMLIMIT != "" {
 		return
 	}
+
 	switch bytes, err := containerLimit(); {
 	case err == nil:
 		limit := heapLimit(float64(bytes))
@@ -71,6 +73,7 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 			"containerBytes", bytes, "GOMEMLIMIT", limit)
 	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup),
 		errors.Is(err, memlimit.ErrCgroupsNotSupported):
+		// There is no container limit to stay within.
 	default:
 		logger.Info("Cannot read the memory limit of the container; if it has one, set GOMEMLIMIT", "reason", err.Error())
 	}
@@ -78,30 +81,32 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 
 // heapLimit returns GOMEMLIMIT for a container with that memory limit.
 func heapLimit(containerBytes float64) int64 {
-	limit := min(limitShare*containerBytes, containerBytes-executableBytes)
+	limit := min(memoryLimitFraction*containerBytes, containerBytes-executableBytes)
 	// In a tiny container, so little would be left that the garbage collector would run all the time.
 	return int64(max(limit, containerBytes/2))
 }
 
-// setUpProcs sets GOMAXPROCS unless the environment does. follow is --automaxprocs: use the CPU limit of the container,
-// which is the default of the Go runtime.
-func setUpProcs(logger klog.Logger, env options.Environment, follow bool) {
+// setUpProcs sets GOMAXPROCS unless the environment does. With followCPULimit (--automaxprocs), it
+// uses the container's CPU limit, which is the Go runtime's default.
+func setUpProcs(logger klog.Logger, env options.Environment, followCPULimit bool) {
 	switch {
-	case env.GOMAXPROCS == "" && follow:
+	case env.GOMAXPROCS == "" && followCPULimit:
 		runtime.SetDefaultGOMAXPROCS()
 		logger.Info("GOMAXPROCS follows the CPU limit", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	case env.GOMAXPROCS == "":
 		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxStartupProcs))
-	case follow:
+	case followCPULimit:
 		logger.Info("GOMAXPROCS keeps its value from the environment", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
 }
 
-// settleRuntime gives back what only startup needs, unless ctx ends first. Call it when the caches have synced.
+// settleRuntime releases the memory that only startup needed and, if reduceProcs is true, lowers
+// GOMAXPROCS. Call it once the caches have synced. It returns early if ctx ends.
 func settleRuntime(ctx context.Context, reduceProcs bool) {
 	if host.Simulated(ctx) != nil {
-		return
+		return // A process that a test simulates must leave the Go runtime alone.
 	}
+
 	for range maxSettleDelays {
 		before := allocatedBytes()
 		select {
@@ -110,7 +115,7 @@ func settleRuntime(ctx context.Context, reduceProcs bool) {
 		case <-time.After(settleDelay):
 		}
 		if reduceProcs {
-			runtime.GOMAXPROCS(procs)
+			runtime.GOMAXPROCS(steadyProcs)
 		}
 
 		// All that is allocated during a collection counts as live, and raises the goal of the next

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/component-base/metrics"
 	"k8s.io/component-base/metrics/legacyregistry"
-	_ "k8s.io/component-base/metrics/prometheus/workqueue" // the workqueue_* families
+	_ "k8s.io/component-base/metrics/prometheus/workqueue" // Registers the workqueue_* metrics.
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -24,34 +24,39 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
+// When the sidecar stops, it first tries to send its pending Kubernetes events to the API server.
 const (
-	// flushEvents bounds the time to write pending events after a signal to stop.
-	flushEvents = 3 * time.Second
-	// flushEventsFailing is the same after a failure, when the process should be restarted soon.
-	flushEventsFailing = 500 * time.Millisecond
+	// flushTimeoutAfterSignal limits that attempt when a signal has stopped the process.
+	flushTimeoutAfterSignal = 3 * time.Second
+	// flushTimeoutAfterFailure applies otherwise. It is short so that a failed process restarts soon.
+	flushTimeoutAfterFailure = 500 * time.Millisecond
 )
 
 var errNoElection = errors.New("this process has not been elected")
 
-// sidecar has what a run needs before it knows its driver.
+// sidecar holds the parts that are set up before the CSI driver is connected: the API clients, the
+// event writer, tracing, metrics and the HTTP server.
 type sidecar struct {
 	options *options.Options
 	group   *process.Group
 	clients *cluster.Clients
 	events  *events.Writer
-	tracer  *trace.Tracer // nil without traces
-	http    *process.HTTP // nil without --http-endpoint
+	// tracer is nil if tracing is disabled.
+	tracer *trace.Tracer
+	// http is nil without --http-endpoint.
+	http *process.HTTP
 
 	registry     *prometheus.Registry
 	kubeRegistry metrics.KubeRegistry
 	callMetrics  *driver.Metrics
 
-	// leader is nil until the election starts, and without leader election. It comes late because the lease has the
-	// name of the driver, whose connection asks the leader before each call.
+	// leader is nil until the election starts, and stays nil without leader election. It is set late
+	// because the Lease is named after the driver, so the driver must be connected first. That
+	// connection in turn consults the leader before it sends a call.
 	leader atomic.Pointer[election.Leader]
 }
 
-// newSidecar makes the clients, and starts traces, the HTTP server and the writer of events in group.
+// newSidecar creates the API clients, and starts tracing, the HTTP server and the event writer in group.
 func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (*sidecar, error) {
 	config, err := cluster.RESTConfig(ctx, o.Address())
 	if err != nil {
@@ -69,6 +74,7 @@ func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (
 	if err != nil {
 		return nil, err
 	}
+
 	s := &sidecar{
 		options:      o,
 		group:        group,
@@ -82,6 +88,7 @@ func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (
 	if err := s.registry.Register(loop.Panics()); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
+
 	err = s.startHTTP(ctx, legacyregistry.DefaultGatherer, s.callMetrics.Gatherer(), s.registry, s.kubeRegistry)
 	if err != nil {
 		return nil, err
@@ -90,16 +97,15 @@ func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (
 	return s, nil
 }
 
-// startHTTP starts the HTTP server. It runs before the driver is connected, so that probes are answered and a wrong
-// address is reported at once.
+// startHTTP starts the HTTP server. It runs before the driver is connected, so that probes are
+// answered and a wrong address is reported at once.
 func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer) (err error) {
 	o := s.options.HTTP
 	if o.Endpoint() == "" {
 		return nil
 	}
-	s.http, err = process.Listen(ctx, process.HTTPConfig{
-		Address: o.Endpoint(), MetricsPath: o.MetricsPath, Pprof: o.Pprof,
-	})
+
+	s.http, err = process.Listen(ctx, process.HTTPConfig{Address: o.Endpoint(), MetricsPath: o.MetricsPath, Pprof: o.Pprof})
 	if err != nil {
 		return err
 	}
@@ -117,8 +123,10 @@ func (s *sidecar) addReady(name string, check func() error) {
 	}
 }
 
-// connectDriver waits for the driver without limit, and keeps the connection up from then on.
+// connectDriver waits indefinitely for the driver, and then keeps the connection up in the background.
 func (s *sidecar) connectDriver(ctx context.Context) (*driver.Driver, error) {
+	// Export the leader election metric while waiting, so that it shows that this process doesn't
+	// lead. The Lease's name is filled in once the driver has reported its own.
 	setLock := func(string) {}
 	if s.options.Election.Enabled {
 		setLock = election.ExpectElection()
@@ -143,8 +151,9 @@ func checkConnected(d *driver.Driver) error {
 	return nil
 }
 
-// driverAwayLimit returns how long a leader waits for its driver before it exits, and zero without leader election.
-// A standby may have a driver that works, and must not wait longer for the lease than if the leader had crashed.
+// driverAwayLimit returns how long a leader waits for a disconnected driver before it exits. Without
+// leader election it returns zero, which means no limit. A standby may have a working driver, and
+// should not wait longer for the Lease than if the leader had crashed.
 func (s *sidecar) driverAwayLimit() time.Duration {
 	if !s.options.Election.Enabled {
 		return 0
@@ -152,13 +161,14 @@ func (s *sidecar) driverAwayLimit() time.Duration {
 	return min(s.options.Election.LeaseDuration, driveraway.MaxLimit)
 }
 
-// driverConfig describes the connection to the driver, and when to give it up.
+// driverConfig returns the configuration of the CSI connection. With leader election, volume and
+// capacity calls are sent only while this process holds the Lease.
 func (s *sidecar) driverConfig() driver.Config {
 	c := s.options.DriverConfig()
 	c.Metrics = s.callMetrics
 	if s.options.Election.Enabled {
 		c.AwayLimit = s.driverAwayLimit()
-		c.MayGiveUp = func() bool { // a standby waits without limit
+		c.MayGiveUp = func() bool { // A standby waits for its driver indefinitely.
 			leader := s.leader.Load()
 			return leader != nil && leader.Leading()
 		}
@@ -181,21 +191,23 @@ func (s *sidecar) driverConfig() driver.Config {
 	return c
 }
 
-// writeEvents writes events until ctx ends, and then the pending ones within a time limit. Events that are lost are
-// logged and no error.
+// writeEvents writes events until ctx ends, and then flushes the pending ones within a time limit.
+// Lost events are logged, but are not returned as an error.
 func writeEvents(ctx context.Context, writer *events.Writer) error {
 	writing, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	written := make(chan error, 1)
 	go func() { written <- writer.Run(writing) }()
+
 	<-ctx.Done()
-	bound := flushEventsFailing
+	timeout := flushTimeoutAfterFailure
 	if errors.Is(context.Cause(ctx), process.ErrSignal) {
-		bound = flushEvents
+		timeout = flushTimeoutAfterSignal
 	}
-	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), bound)
+	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	_ = writer.Flush(flushing) // Run returns the same error
+	_ = writer.Flush(flushing) // writer.Run returns the same error.
+
 	end()
 	if err := <-written; err != nil {
 		klog.FromContext(ctx).Error(err, "Some events were not written")
