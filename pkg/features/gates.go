@@ -12,37 +12,38 @@ import (
 	"k8s.io/klog/v2"
 )
 
+// These are the feature gates that the sidecar defines for --feature-gates.
 const (
-	topology      featuregate.Feature = "Topology"
-	attributes    featuregate.Feature = "VolumeAttributesClass"
-	crossSource   featuregate.Feature = "CrossNamespaceVolumeDataSource"
-	releaseOnExit featuregate.Feature = "ReleaseLeaderElectionOnExit"
+	topology             featuregate.Feature = "Topology"
+	attributesClass      featuregate.Feature = "VolumeAttributesClass"
+	crossNamespaceSource featuregate.Feature = "CrossNamespaceVolumeDataSource"
+	releaseOnExit        featuregate.Feature = "ReleaseLeaderElectionOnExit"
 )
 
 var specs = map[featuregate.Feature]featuregate.FeatureSpec{
-	topology:      {Default: true, PreRelease: featuregate.GA},
-	attributes:    {Default: true, PreRelease: featuregate.GA},
-	crossSource:   {Default: false, PreRelease: featuregate.Alpha},
-	releaseOnExit: {Default: false, PreRelease: featuregate.Alpha},
+	topology:             {Default: true, PreRelease: featuregate.GA},
+	attributesClass:      {Default: true, PreRelease: featuregate.GA},
+	crossNamespaceSource: {Default: false, PreRelease: featuregate.Alpha},
+	releaseOnExit:        {Default: false, PreRelease: featuregate.Alpha},
 }
 
-// Gates are the resolved feature gates. In the zero value all are off; Resolve(nil) returns the defaults.
+// Gates are the resolved feature gates. All are off in the zero value. Resolve(nil) returns the defaults.
 type Gates struct {
-	// Topology: if off, the topology capability of the driver is ignored.
+	// Topology enables topology. If it is off, the driver's topology capability is ignored.
 	Topology bool
-	// VolumeAttributesClass passes the parameters of a claim's VolumeAttributesClass to the driver.
+	// VolumeAttributesClass passes the parameters of a PVC's VolumeAttributesClass to the driver.
 	VolumeAttributesClass bool
 	// VolumeAttributesClassSet reports that VolumeAttributesClass was set explicitly.
 	VolumeAttributesClassSet bool
-	// CrossNamespaceVolumeDataSource admits sources of other namespaces that a ReferenceGrant allows.
+	// CrossNamespaceVolumeDataSource allows data sources in other namespaces, given a ReferenceGrant.
 	CrossNamespaceVolumeDataSource bool
-	// ReleaseLeaderElectionOnExit is accepted and changes nothing: the lease is always released on a clean stop.
+	// ReleaseLeaderElectionOnExit has no effect, because a clean shutdown always releases the Lease.
 	ReleaseLeaderElectionOnExit bool
 }
 
-// Resolve applies the values that the operator set, by name, to the defaults. The notes, in order of gate name, are for
-// the log: gates that are ignored, and gates that will be removed. The error names each unknown gate and those that are
-// known.
+// Resolve applies the requested values to the defaults. It also returns notes for the log, sorted by
+// gate, about gates that are ignored or will be removed. It fails if a retired gate is turned off or
+// a gate is unknown, and in the latter case lists the valid names.
 func Resolve(requested map[string]bool) (Gates, []string, error) {
 	var (
 		notes   []string
@@ -54,11 +55,12 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 	if err := set.Add(specs); err != nil {
 		return Gates{}, nil, fmt.Errorf("register feature gates: %w", err)
 	}
+
 	known := set.GetAll()
 	for _, name := range slices.Sorted(maps.Keys(requested)) {
 		value := requested[name]
 		spec, isOurs := known[featuregate.Feature(name)]
-		always, isRetired := retired[name]
+		behavior, isRetired := retired[name]
 		switch {
 		case isOurs:
 			ours[name] = value
@@ -68,10 +70,10 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 						name, value))
 			}
 		case isRetired && !value:
-			errs = append(errs, fmt.Errorf("feature gate %s cannot be set to false: %s", name, always))
+			errs = append(errs, fmt.Errorf("feature gate %s cannot be set to false: %s", name, behavior))
 		case isRetired:
-			notes = append(notes, fmt.Sprintf("feature gate %s is ignored, remove it: %s", name, always))
-		case isForeign(name):
+			notes = append(notes, fmt.Sprintf("feature gate %s is ignored, remove it: %s", name, behavior))
+		case isAPIServerGate(name):
 			notes = append(notes, fmt.Sprintf("feature gate %s is ignored, remove it: it belongs to the API server", name))
 		default:
 			unknown = append(unknown, name)
@@ -81,6 +83,7 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 		errs = append(errs, fmt.Errorf("unknown feature gate %s: valid values are %s",
 			strings.Join(unknown, ", "), strings.Join(Known(), ", ")))
 	}
+
 	// The zero logger discards the warnings of the library, because the notes contain them.
 	if err := set.SetFromMapWithLogger(klog.Logger{}, ours); err != nil {
 		errs = append(errs, err)
@@ -90,14 +93,14 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 	}
 	return Gates{
 		Topology:                       set.Enabled(topology),
-		VolumeAttributesClass:          set.Enabled(attributes),
-		VolumeAttributesClassSet:       set.ExplicitlySet(attributes),
-		CrossNamespaceVolumeDataSource: set.Enabled(crossSource),
+		VolumeAttributesClass:          set.Enabled(attributesClass),
+		VolumeAttributesClassSet:       set.ExplicitlySet(attributesClass),
+		CrossNamespaceVolumeDataSource: set.Enabled(crossNamespaceSource),
 		ReleaseLeaderElectionOnExit:    set.Enabled(releaseOnExit),
 	}, notes, nil
 }
 
-// Known returns the names that have an effect, sorted.
+// Known returns the sorted names of the gates that the sidecar defines, with AllAlpha and AllBeta.
 func Known() []string {
 	names := []string{"AllAlpha", "AllBeta"}
 	for name := range specs {
@@ -107,7 +110,7 @@ func Known() []string {
 	return names
 }
 
-// Help returns one line for each gate that has an effect, sorted.
+// Help returns one line of usage text for each gate in Known.
 func Help() []string {
 	set := featuregate.NewFeatureGate()
 	if err := set.Add(specs); err != nil {
@@ -123,14 +126,14 @@ func Help() []string {
 	return lines
 }
 
-// retired are gates of earlier releases whose behaviour is always on now: name → that behaviour.
+// retired maps each gate of an earlier release that is now always on to a description of its behavior.
 var retired = map[string]string{
 	"HonorPVReclaimPolicy": "the reclaim policy of a PersistentVolume is always honored",
 }
 
-// foreign are gates of the Kubernetes API server that external-provisioner accepts because it links that code. They
-// have no effect in a sidecar, but manifests may set them.
-var foreign = []string{
+// apiServerGates are gates of the Kubernetes API server that external-provisioner accepts because it
+// links that code. They have no effect in a sidecar, but manifests may set them.
+var apiServerGates = []string{
 	"APIResponseCompression",
 	"APIServerIdentity",
 	"APIServerTracing",
@@ -178,4 +181,4 @@ var foreign = []string{
 	"WatchList",
 }
 
-func isForeign(name string) bool { return slices.Contains(foreign, name) }
+func isAPIServerGate(name string) bool { return slices.Contains(apiServerGates, name) }

@@ -10,10 +10,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// RunCommand is the command that runs the sidecar, and the default.
+// RunCommand is the name of the subcommand that runs the sidecar. It is also the default command.
 const RunCommand = "run"
 
-// NoArguments refuses arguments, so that a mistyped command does not start a second sidecar.
+// NoArguments is a cobra validator that rejects positional arguments, so that a mistyped command does
+// not start a second sidecar.
 func NoArguments(command *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -28,13 +29,14 @@ func NoArguments(command *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q: %s; %s --help lists the commands", args[0], remedy, command.CommandPath())
 }
 
-// Trim returns args without empty arguments, which Helm charts may produce, and without "true" or "false" as a separate
-// argument after a boolean flag. Like external-provisioner, the flag does not take these as its value: Validate warns
-// about them.
+// Trim prepares args for cobra. It drops empty arguments, which Helm charts may produce, and a
+// separate "true" or "false" after a boolean flag. As in external-provisioner, such a word is not the
+// flag's value. Trim records it so that Validate can warn about it.
 func (o *Options) Trim(root *cobra.Command, args []string) []string {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
-		return args // the shell asks for completions of the last one
+		return args // The shell wants to complete the last argument, which may be empty.
 	}
+
 	kept := []string{}
 	for i := 0; i < len(args); i++ {
 		if isEmpty(args[i]) {
@@ -44,12 +46,13 @@ func (o *Options) Trim(root *cobra.Command, args []string) []string {
 		if args[i] == "--" {
 			return append(kept, slices.DeleteFunc(slices.Clone(args[i+1:]), isEmpty)...)
 		}
+
 		flag := flagOf(root, args[i])
 		if flag == nil || i+1 == len(args) {
 			continue
 		}
 		if next := args[i+1]; flag.NoOptDefVal == "" {
-			kept = append(kept, next)
+			kept = append(kept, next) // The flag needs a value, so keep even an empty one.
 			i++
 		} else if next == "true" || next == "false" {
 			o.Flags.strayBools[flag.Name] = next
@@ -59,7 +62,8 @@ func (o *Options) Trim(root *cobra.Command, args []string) []string {
 	return kept
 }
 
-// flagOf returns the flag of any command that arg names without a value, nil if there is none.
+// flagOf returns the flag that arg names, such as "--timeout" or "-v", in any command. It returns nil
+// if arg is not a known flag, or already includes a value.
 func flagOf(root *cobra.Command, arg string) *pflag.Flag {
 	sets := []*pflag.FlagSet{root.PersistentFlags()}
 	for _, command := range root.Commands() {
@@ -79,7 +83,7 @@ func flagOf(root *cobra.Command, arg string) *pflag.Flag {
 	return nil
 }
 
-// removedFlags are flags of earlier releases of external-provisioner: name → replacement.
+// removedFlags maps flags of earlier external-provisioner releases to advice on what to do instead.
 var removedFlags = map[string]string{
 	"provisioner":                         "remove it, the driver reports its name",
 	"connection-timeout":                  "remove it, see --timeout",
@@ -91,19 +95,22 @@ var removedFlags = map[string]string{
 	"enable-node-deployment":              "use --node-deployment",
 }
 
-// removedLoggingFlags are flags of klog that external-provisioner had once, with one hint for all of them.
+// removedLoggingFlags are klog flags that external-provisioner used to have. They share one hint.
 var (
 	removedLoggingFlags = []string{"add_dir_header", "alsologtostderr", "legacy_stderr_threshold_behavior",
-		"log_backtrace_at", "log_dir", "log_file", "log_file_max_size", "logtostderr", "one_output", "skip_headers", "skip_log_headers", "stderrthreshold"}
+		"log_backtrace_at", "log_dir", "log_file", "log_file_max_size", "logtostderr", "one_output",
+		"skip_headers", "skip_log_headers", "stderrthreshold"}
 	removedLoggingHint = "remove it, the log goes to stderr; see -v, --vmodule and --logging-format"
 )
 
-// WithHint adds to a flag error the flag that the operator probably meant.
+// WithHint extends an error about an unknown flag with the flag that the user probably meant.
 func WithHint(command *cobra.Command, err error) error {
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
 		return err
 	}
+
+	// pflag reads a long name after a single dash, such as -timeout, as a series of shorthands.
 	name := unknown.GetSpecifiedName()
 	if short, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(short) > 1 {
 		if name = short; command.Flags().Lookup(name) != nil {
@@ -111,16 +118,16 @@ func WithHint(command *cobra.Command, err error) error {
 		}
 		err = fmt.Errorf("unknown flag: -%s", name)
 	}
-	if what := replacement(command.Flags(), name); what != "" {
-		return fmt.Errorf("%w (%s)", err, what)
+	if advice := replacement(command.Flags(), name); advice != "" {
+		return fmt.Errorf("%w (%s)", err, advice)
 	}
 	return err
 }
 
-// replacement returns what to use in place of the flag with that name, "" if that is not known.
+// replacement returns advice on what to use instead of the named flag, or "" if it has none.
 func replacement(flags *pflag.FlagSet, name string) string {
-	if what, ok := removedFlags[name]; ok {
-		return what
+	if advice, ok := removedFlags[name]; ok {
+		return advice
 	}
 	if slices.Contains(removedLoggingFlags, strings.ReplaceAll(name, "-", "_")) {
 		return removedLoggingHint

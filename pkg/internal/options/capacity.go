@@ -8,8 +8,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
-// Capacity configures CSIStorageCapacity objects. The other fields are not used or validated unless Enabled is set.
-// app.CapacityOptions documents the fields.
+// Capacity holds the flags for publishing CSIStorageCapacity objects. Unless Enabled is set, the
+// other fields are neither used nor validated. app.CapacityOptions documents the fields.
 type Capacity struct {
 	Enabled                  bool
 	OwnerLevel               int
@@ -47,6 +47,7 @@ func (c *Capacity) validate(env Environment, f *Findings) {
 	if !c.Enabled {
 		return
 	}
+
 	if env.Namespace == "" {
 		f.Errorf("--enable-capacity needs the environment variable NAMESPACE: set it from the field metadata.namespace (valueFrom.fieldRef)")
 	}

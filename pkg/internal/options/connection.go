@@ -13,17 +13,20 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/features"
 )
 
-// Connection configures the connections to driver and API server, feature gates and GOMAXPROCS.
-// app.ConnectionOptions documents the fields.
+// Connection holds the flags for the connections to the CSI driver and the API server, and general
+// ones such as --feature-gates. app.ConnectionOptions documents the fields.
 type Connection struct {
-	CSIAddress         string
-	Kubeconfig, Master string
-	Limits             cluster.Limits
-	FeatureGates       map[string]bool
+	CSIAddress   string
+	Kubeconfig   string
+	Master       string
+	Limits       cluster.Limits
+	FeatureGates map[string]bool
 
-	ShowVersion, SetMaxProcs bool
-	AsKubectl                bool
-	Context, As              string
+	ShowVersion bool
+	SetMaxProcs bool
+	AsKubectl   bool
+	Context     string
+	As          string
 }
 
 func (*Connection) title() string { return "Connection and general" }
@@ -41,11 +44,13 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 			"or if only --kube-api-burst is set. 0 means 5, and a negative value means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst,
 		"Burst for --kube-api-qps; must be positive. Defaults to 10 with --node-deployment, or if only --kube-api-qps is set.")
+
 	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
 	fs.BoolFunc("automaxprocs",
 		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS takes precedence. Without either, "+
-			"one processor is used after startup, which is enough for hundreds of volumes per second.", func(text string) (err error) {
-			if c.SetMaxProcs = true; text != "" { // --automaxprocs= is how some manifests write it
+			"one processor is used after startup, which is enough for hundreds of volumes per second.",
+		func(text string) (err error) {
+			if c.SetMaxProcs = true; text != "" { // Some manifests write "--automaxprocs=", which means true.
 				if c.SetMaxProcs, err = strconv.ParseBool(text); err != nil {
 					return errors.New("want true or false")
 				}
@@ -60,8 +65,9 @@ func (c *Connection) validate(env Environment, f *Findings) {
 	if err := driver.CheckAddress(c.CSIAddress); err != nil {
 		f.Errorf("--csi-address: %w", err)
 	}
-	f.warnf(env.Kubeconfig != "" && c.Kubeconfig != "" &&
-		!c.AsKubectl, "the environment variable KUBECONFIG (%s) overrides --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
+	f.warnf(env.Kubeconfig != "" && c.Kubeconfig != "" && !c.AsKubectl,
+		"the environment variable KUBECONFIG (%s) overrides --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
+
 	gates, notes, err := features.Resolve(c.FeatureGates)
 	f.each("feature-gates", err)
 	f.Warnings = append(f.Warnings, notes...)

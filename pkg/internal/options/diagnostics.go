@@ -12,12 +12,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// HTTP configures the HTTP server for metrics and health checks.
-// app.HTTPOptions documents the fields.
+// HTTP holds the flags of the HTTP server for metrics and health checks. app.HTTPOptions documents
+// the fields.
 type HTTP struct {
-	Address, MetricsAddress string
-	MetricsPath             string
-	Pprof                   bool
+	Address        string
+	MetricsAddress string
+	MetricsPath    string
+	Pprof          bool
 }
 
 func (*HTTP) title() string { return "HTTP" }
@@ -37,8 +38,10 @@ func (h *HTTP) validate(_ Environment, f *Findings) {
 		f.warnf(h.Pprof, "--enable-pprof has no effect without --http-endpoint")
 		return
 	}
+
 	if h.Address != "" && h.MetricsAddress != "" {
-		f.Errorf("--http-endpoint=%s and --metrics-address=%s are mutually exclusive: remove --metrics-address, which is deprecated", h.Address, h.MetricsAddress)
+		f.Errorf("--http-endpoint=%s and --metrics-address=%s are mutually exclusive: remove --metrics-address, which is deprecated",
+			h.Address, h.MetricsAddress)
 	}
 	if err := process.CheckAddress(withBrackets(h.Address)); h.Address != "" && err != nil {
 		f.Errorf("--http-endpoint=%s %w", h.Address, err)
@@ -51,11 +54,11 @@ func (h *HTTP) validate(_ Environment, f *Findings) {
 	}
 }
 
-// Endpoint returns the address of the server, empty for none.
+// Endpoint returns the address to listen on, or "" if the server is disabled.
 func (h *HTTP) Endpoint() string { return withBrackets(cmp.Or(h.Address, h.MetricsAddress)) }
 
-// withBrackets encloses the IPv6 address of host:port in brackets, if it has none. A manifest cannot write them around
-// $(POD_IP), because it does not know the IP family of the cluster.
+// withBrackets adds the brackets around an IPv6 host in host:port if they are missing. A manifest
+// cannot put them around $(POD_IP), because it does not know the cluster's IP family.
 func withBrackets(address string) string {
 	colon := strings.LastIndexByte(address, ':')
 	if colon < 0 {
@@ -69,8 +72,7 @@ func withBrackets(address string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// Traces configures the export of traces.
-// app.TracesOptions documents the fields.
+// Traces holds the flag for exporting OpenTelemetry traces. app.TracesOptions documents the field.
 type Traces struct {
 	Endpoint string
 }
@@ -90,14 +92,15 @@ func (t *Traces) validate(env Environment, f *Findings) {
 		f.Errorf("--otlp-endpoint %w", err)
 		return
 	}
-	// Variables are often injected into all containers, and may be meant for another SDK.
+	// Invalid OTEL_* variables cause only warnings, because they are often injected into all
+	// containers and may be meant for another SDK.
 	_, errs := t.config(env)
 	for _, err := range errs {
 		f.warnf(true, "no traces are exported: %v", err)
 	}
 }
 
-// config returns the configuration of traces without its Version, and all errors in it.
+// config builds the tracing configuration, except for its Version, and returns every error it finds.
 func (t *Traces) config(env Environment) (trace.Config, []error) {
 	var f Findings
 	endpoint, err := trace.ParseEndpoint(t.Endpoint)
@@ -112,6 +115,11 @@ func (t *Traces) config(env Environment) (trace.Config, []error) {
 	if err != nil {
 		f.Errorf("the environment variable %w", err)
 	}
-	return trace.Config{Endpoint: endpoint, Ratio: ratio, Headers: headers, CAFile: env.otlpCertificate,
-		Instance: env.Hostname}, f.Errs
+	return trace.Config{
+		Endpoint: endpoint,
+		Ratio:    ratio,
+		Headers:  headers,
+		CAFile:   env.otlpCertificate,
+		Instance: env.Hostname,
+	}, f.Errs
 }

@@ -14,19 +14,21 @@ import (
 // would add the informers of all API groups to the build.
 const jitterFactor = 1.2
 
-// Election configures leader election.
-// app.ElectionOptions documents the fields.
+// Election holds the flags for leader election. app.ElectionOptions documents the fields.
 type Election struct {
-	Enabled                                   bool
-	Namespace                                 string
-	LeaseDuration, RenewDeadline, RetryPeriod time.Duration
-	Labels                                    map[string]string
+	Enabled       bool
+	Namespace     string
+	LeaseDuration time.Duration
+	RenewDeadline time.Duration
+	RetryPeriod   time.Duration
+	Labels        map[string]string
 }
 
 func (*Election) title() string { return "Leader election" }
 
 func (e *Election) addFlags(fs *pflag.FlagSet) {
-	fs.BoolVar(&e.Enabled, "leader-election", false, "Use a Lease so that only one of several replicas is active at a time.")
+	fs.BoolVar(&e.Enabled, "leader-election", false,
+		"Use a Lease so that only one of several replicas is active at a time.")
 	fs.StringVar(&e.Namespace, "leader-election-namespace", "",
 		"The `namespace` of the leader Lease and the operation Leases. Defaults to the POD_NAMESPACE environment variable, "+
 			"then the service account's namespace, then default.")
@@ -65,7 +67,9 @@ func (e *Election) validateDurations(f *Findings) {
 		f.Errorf("--leader-election-lease-duration (%s) must be at least 1s and above --leader-election-renew-deadline (%s), which must be above 1.2 times --leader-election-retry-period (%s), which must be above zero",
 			e.LeaseDuration, e.RenewDeadline, e.RetryPeriod)
 	}
+
 	seconds := e.LeaseDuration.Truncate(time.Second)
-	f.warnf(e.LeaseDuration > e.RenewDeadline &&
-		e.RenewDeadline >= seconds, "a Lease stores whole seconds, so other replicas wait %s instead of %s, which does not exceed the renew deadline of %s", seconds, e.LeaseDuration, e.RenewDeadline)
+	f.warnf(e.LeaseDuration > e.RenewDeadline && e.RenewDeadline >= seconds,
+		"a Lease stores whole seconds, so other replicas wait %s instead of %s, which does not exceed the renew deadline of %s",
+		seconds, e.LeaseDuration, e.RenewDeadline)
 }

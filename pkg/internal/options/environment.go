@@ -10,7 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Environment is the configuration outside of the command line. ReadEnvironment returns it.
+// Environment is the configuration that does not come from flags: environment variables, the hostname
+// and the pod's service account. Use ReadEnvironment to get one.
 type Environment struct {
 	Kubeconfig   string // KUBECONFIG
 	NodeName     string // NODE_NAME
@@ -23,18 +24,21 @@ type Environment struct {
 	Home         string // HOME, or on Windows the directory that kubectl uses in its place
 	InCluster    bool   // KUBERNETES_SERVICE_HOST is set
 	Hostname     string
-	// Of the service account: its namespace and the pod that its token is bound to.
+
+	// AccountNamespace is the namespace of the service account.
 	AccountNamespace string
-	AccountPod       process.Pod
-	// Standard variables of OpenTelemetry that its SDK does not read itself. They are not used without traces.
+	// AccountPod is the pod to which the service account's token is bound.
+	AccountPod process.Pod
+
+	// These standard OpenTelemetry variables, which its SDK does not read itself, matter only for tracing.
 	otlpHeaders     string // OTEL_EXPORTER_OTLP_TRACES_HEADERS, else OTEL_EXPORTER_OTLP_HEADERS
 	otlpCertificate string // OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE, else OTEL_EXPORTER_OTLP_CERTIFICATE
 	traceSampler    string // OTEL_TRACES_SAMPLER
 	traceSamplerArg string // OTEL_TRACES_SAMPLER_ARG
 }
 
-// ReadEnvironment reads variables by getenv, normally os.Getenv, and the files of the service account from accountDir,
-// normally process.ServiceAccountDir.
+// ReadEnvironment reads environment variables with getenv, which is normally os.Getenv, and the
+// service account's files from accountDir, which is normally process.ServiceAccountDir.
 func ReadEnvironment(getenv func(string) string, accountDir string) Environment {
 	env := Environment{
 		Kubeconfig:   getenv("KUBECONFIG"),
@@ -57,7 +61,8 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 		// Windows rarely sets HOME, so kubectl looks for its kubeconfig in several directories.
 		env.Home = homedir.HomeDir()
 	}
-	env.Hostname, _ = os.Hostname() // may be empty
+
+	env.Hostname, _ = os.Hostname() // After an error, the hostname stays empty.
 	env.AccountNamespace, env.AccountPod = process.ReadServiceAccount(accountDir)
 	return env
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
-// Findings collect the errors and warnings of Validate.
+// Findings collects errors and warnings while flags are validated, so that the user sees all of them
+// at once. Methods that take a flag expect its name without the dashes.
 type Findings struct {
 	Errs     []error
 	Warnings []string
@@ -21,14 +22,14 @@ func (f *Findings) Errorf(format string, args ...any) {
 	f.Errs = append(f.Errs, fmt.Errorf(format, args...))
 }
 
-// warnf adds a warning if when is true.
-func (f *Findings) warnf(when bool, format string, args ...any) {
-	if when {
+// warnf adds a warning if the condition is true.
+func (f *Findings) warnf(condition bool, format string, args ...any) {
+	if condition {
 		f.Warnings = append(f.Warnings, fmt.Sprintf(format, args...))
 	}
 }
 
-// each adds the errors that err joins.
+// each adds err for the flag, unless it is nil. An error from errors.Join is split into its parts.
 func (f *Findings) each(flag string, err error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, one := range joined.Unwrap() {
@@ -52,16 +53,16 @@ func (f *Findings) notNegative(flag string, d time.Duration) {
 	}
 }
 
-// Namespace checks a flag's value that may be empty.
+// Namespace checks that the value of a flag is empty or a valid namespace name.
 func (f *Findings) Namespace(flag, name string) {
 	if problems := validation.IsDNS1123Label(name); name != "" && len(problems) > 0 {
 		f.Errorf("--%s: %q is not a namespace: %s", flag, name, strings.Join(problems, "; "))
 	}
 }
 
-// limits checks the rate limits of the flags that begin with prefix.
-func (f *Findings) limits(prefix string, l cluster.Limits) {
-	if err := l.Validate(); err != nil {
-		f.Errorf("--%s-qps=%v with --%s-burst=%d: %w", prefix, l.QPS, prefix, l.Burst, err)
+// limits checks the values of the flags --<prefix>-qps and --<prefix>-burst.
+func (f *Findings) limits(prefix string, limits cluster.Limits) {
+	if err := limits.Validate(); err != nil {
+		f.Errorf("--%s-qps=%v with --%s-burst=%d: %w", prefix, limits.QPS, prefix, limits.Burst, err)
 	}
 }

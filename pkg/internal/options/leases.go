@@ -13,8 +13,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// operationLeases returns the client for the Leases of operations. If their namespace is missing, no
-// other one is tried, because a later process might then look for the records in the wrong place.
+// operationLeases returns the client for the Leases in which the sidecar records unfinished
+// CreateVolume operations. If their namespace does not exist, it tries no other one, because a later
+// process might then look for the records in the wrong place.
 func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.LeaseInterface {
 	leases := clients.Operations.CoordinationV1().Leases(o.LeaseNamespace())
 	if o.Election.Namespace != "" {
@@ -23,12 +24,13 @@ func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.L
 	return podNamespaceLeases{leases}
 }
 
-// podNamespaceLeases is a client for Leases that are in the pod's namespace because no flag names one.
+// podNamespaceLeases is the client for Leases that default to the pod's namespace. In a hosted
+// cluster, the pod runs elsewhere and that namespace may not exist.
 type podNamespaceLeases struct {
 	coordinationclient.LeaseInterface
 }
 
-// Create returns apierr.ErrNoPodNamespace if the namespace does not exist. No other verb shows that.
+// Create wraps apierr.ErrNoPodNamespace if the namespace does not exist. No other verb reveals that.
 func (l podNamespaceLeases) Create(
 	ctx context.Context, lease *coordinationv1.Lease, opts metav1.CreateOptions,
 ) (*coordinationv1.Lease, error) {

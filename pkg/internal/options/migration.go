@@ -9,10 +9,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// migrated reports whether a driver of this name replaces an in-tree plugin.
+// migrated reports whether the named CSI driver replaces an in-tree volume plugin (CSI migration).
 func migrated(driverName string) bool { return inTreeName(driverName) != "" }
 
-// inTreeName returns the name of the in-tree plugin that the driver replaces, empty when it replaces none.
+// inTreeName returns the name of the in-tree plugin that the driver replaces, or "" if there is none.
 func inTreeName(driverName string) string {
 	translator := csitranslation.New()
 	if !translator.IsMigratedCSIDriverByName(driverName) {

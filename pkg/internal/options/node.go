@@ -6,13 +6,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Node configures node deployment, with one instance on each node. The other fields are not used unless Enabled is set.
-// app.NodeOptions documents the fields.
+// Node holds the flags for node deployment, in which a sidecar runs on every node. The other fields
+// are not used unless Enabled is set. app.NodeOptions documents the fields.
 type Node struct {
-	Enabled             bool
-	ImmediateBinding    bool
-	BaseDelay, MaxDelay time.Duration
-	Cleanup             bool
+	Enabled          bool
+	ImmediateBinding bool
+	BaseDelay        time.Duration
+	MaxDelay         time.Duration
+	Cleanup          bool
 }
 
 func (*Node) title() string { return "Node deployment" }
@@ -25,7 +26,8 @@ func (n *Node) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&n.BaseDelay, "node-deployment-base-delay", 20*time.Second,
 		"Maximum delay before the first attempt to take a PVC with immediate binding. It doubles with each conflict. If CSINodes can be read, "+
 			"one node per PVC does not wait.")
-	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second, "Upper limit to which --node-deployment-base-delay doubles.")
+	fs.DurationVar(&n.MaxDelay, "node-deployment-max-delay", 60*time.Second,
+		"Upper limit to which --node-deployment-base-delay doubles.")
 	fs.BoolVar(&n.Cleanup, "node-deployment-cleanup", false,
 		"Elect one instance to clean up after lost nodes: PVCs whose selected node has no driver, and PersistentVolumes, "+
 			"operation Leases and CSIStorageCapacity objects of deleted nodes.")
@@ -42,5 +44,6 @@ func (n *Node) validate(env Environment, f *Findings) {
 	f.notNegative("node-deployment-base-delay", n.BaseDelay)
 	f.notNegative("node-deployment-max-delay", n.MaxDelay)
 	f.warnf(n.MaxDelay < n.BaseDelay,
-		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most attempts to take a PVC do not wait", n.MaxDelay, n.BaseDelay)
+		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most attempts to take a PVC do not wait",
+		n.MaxDelay, n.BaseDelay)
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/spf13/pflag"
 	cliflag "k8s.io/component-base/cli/flag"
 	logsapi "k8s.io/component-base/logs/api/v1"
-	_ "k8s.io/component-base/logs/json/register" // --logging-format=json
+	_ "k8s.io/component-base/logs/json/register" // Enables --logging-format=json.
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 )
 
-// Options configure one sidecar. app.Options is their public form.
+// Options hold the parsed flags and the environment of one sidecar. app.Options is their public form.
 type Options struct {
-	// Version of the program, for the API server and for traces.
+	// Version is the program's version, which is reported to the API server and in traces.
 	Version string
-	// Environment has the environment variables and other properties of the process.
+	// Environment holds the environment variables and other properties of the process.
 	Environment Environment
 
 	Connection   Connection
@@ -30,19 +30,21 @@ type Options struct {
 	Election     Election
 	HTTP         HTTP
 	Traces       Traces
-	// Logging is applied by Main, not by Run, because it is global to the process.
+	// Logging is applied by app.Main, not by app.Run, because it is global to the process.
 	Logging *logsapi.LoggingConfiguration
 
-	// Flags tell which of the values the command line has set.
+	// Flags records which values were set on the command line.
 	Flags Flags
-	// Adopted means that a command has taken these options from the sidecar that is running in its container.
+	// Adopted means that a diagnostic command runs in the sidecar's container, and has read these
+	// options from the arguments of the sidecar's process.
 	Adopted bool
-	// AsGroups and RequestTimeout are flags of the commands only, and mean the same as in kubectl.
-	AsGroups       []string
+	// AsGroups is kubectl's --as-group. Only the diagnostic commands have this flag.
+	AsGroups []string
+	// RequestTimeout is kubectl's --request-timeout. Only the diagnostic commands have this flag.
 	RequestTimeout time.Duration
 }
 
-// Group is a part of the options, and a section of the help.
+// Group is a set of related options. Each group is one section of the help.
 type Group interface {
 	title() string
 	addFlags(*pflag.FlagSet)
@@ -52,8 +54,9 @@ type Group interface {
 
 // Flags are the flags of a sidecar.
 type Flags struct {
-	sets []*pflag.FlagSet // one for each section of the help
-	// strayBools are the arguments "true" and "false" that follow a boolean flag without "=", by the name of the flag.
+	// sets has one FlagSet for each section of the help.
+	sets []*pflag.FlagSet
+	// strayBools maps the name of a boolean flag to the "true" or "false" that followed it without "=".
 	strayBools map[string]string
 }
 
@@ -80,7 +83,9 @@ func NewFlags(logging *logsapi.LoggingConfiguration, groups ...Group) Flags {
 		group.addFlags(section(group.title()))
 	}
 	addLogging(logging, section("Logging"))
-	// pflag sorts a set at its first visit. After this one, several goroutines may read the flags at once.
+
+	// pflag sorts a set when it is first visited. Do that now, so that goroutines can later read the
+	// flags concurrently.
 	for _, set := range f.sets {
 		set.VisitAll(func(*pflag.Flag) {})
 	}
@@ -131,25 +136,27 @@ func (o *Options) capacityLimits() cluster.Limits {
 	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.CentralLimits.Capacity, cluster.FleetLimits.Capacity)
 }
 
-// limitsOf returns the rate limits of the flags with this prefix. The flags have the defaults of central mode. Instead,
-// a limit that is not set is that of fleet in node deployment, because each node sends requests, and also if only the
-// other limit is set, as in external-provisioner.
-func (o *Options) limitsOf(prefix string, l, central, fleet cluster.Limits) cluster.Limits {
-	rate := o.IsSet(prefix + "-qps")
-	burst := o.IsSet(prefix + "-burst")
-	if !rate && l.QPS != central.QPS || !burst && l.Burst != central.Burst {
-		return l // an embedding program has set them
+// limitsOf returns the effective values of --<prefix>-qps and --<prefix>-burst. The flags default to
+// the limits for a central sidecar. An unset flag takes the lower per-node default instead in two
+// cases: in node deployment, where the requests of all nodes add up, and if only the other flag is
+// set, as in external-provisioner.
+func (o *Options) limitsOf(prefix string, limits, central, perNode cluster.Limits) cluster.Limits {
+	qpsSet := o.IsSet(prefix + "-qps")
+	burstSet := o.IsSet(prefix + "-burst")
+	if !qpsSet && limits.QPS != central.QPS || !burstSet && limits.Burst != central.Burst {
+		return limits // A value changed without its flag, so an embedding program has set it.
 	}
-	if !rate && (o.Node.Enabled || burst) {
-		l.QPS = fleet.QPS
+	if !qpsSet && (o.Node.Enabled || burstSet) {
+		limits.QPS = perNode.QPS
 	}
-	if !burst && (o.Node.Enabled || rate) {
-		l.Burst = fleet.Burst
+	if !burstSet && (o.Node.Enabled || qpsSet) {
+		limits.Burst = perNode.Burst
 	}
-	return l
+	return limits
 }
 
-// Validate returns warnings, one line each, and joins all errors of flags and environment. It does no I/O.
+// Validate checks the options and the environment without any I/O. It returns one-line warnings, and
+// all errors joined into one.
 func (o *Options) Validate() (warnings []string, err error) {
 	var f Findings
 	for _, flag := range slices.Sorted(maps.Keys(o.Flags.strayBools)) {
@@ -173,20 +180,21 @@ func (o *Options) validateCombinations(f *Findings) {
 		f.limits("kube-api-capacity", o.capacityLimits())
 	}
 	if o.Node.Enabled && o.Node.Cleanup && !o.Election.Enabled {
-		o.Election.validateLease(f) // the clean-up has a lease too
+		o.Election.validateLease(f) // The Lease of the node cleanup uses the same namespace and labels.
 	}
-	f.warnf(o.Node.Enabled &&
-		o.Election.Enabled, "--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
+
+	f.warnf(o.Node.Enabled && o.Election.Enabled,
+		"--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
 	f.warnf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
 		"--volume-name-max-length has no effect without --volume-name-template")
 	f.warnf(o.IsSet("provisioning-marker-delay"),
 		"--provisioning-marker-delay has no effect: PVCs are no longer marked. Remove it, and see --operation-leases")
 }
 
-// addLogging adds the logging flags of component-base with shorter usages.
+// addLogging adds the logging flags of component-base with shorter usage texts.
 func addLogging(logging *logsapi.LoggingConfiguration, fs *pflag.FlagSet) {
 	logsapi.AddFlags(logging, fs)
-	// As in external-provisioner, --feature-gates does not have the gate of these flags.
+	// These flags need a feature gate that --feature-gates does not offer, as in external-provisioner.
 	const alpha = "Alpha. Only the default value is accepted."
 	for name, usage := range map[string]string{
 		"logging-format":            "Log format: text or json.",

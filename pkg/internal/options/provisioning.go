@@ -11,12 +11,15 @@ import (
 // maxCSINameLength is the general limit of the CSI specification for strings.
 const maxCSINameLength = 128
 
-// Provisioning configures the CreateVolume requests and the PersistentVolumes.
+// Provisioning holds the flags that shape CreateVolume requests and the resulting PersistentVolumes.
 // app.ProvisioningOptions documents the fields.
 type Provisioning struct {
 	provisioning.Settings
-	QuietEvents                                                  bool
-	CreateAnnotations, CreateLabels, CopyAnnotations, CopyLabels []string
+	QuietEvents       bool
+	CreateAnnotations []string
+	CreateLabels      []string
+	CopyAnnotations   []string
+	CopyLabels        []string
 }
 
 func (*Provisioning) title() string { return "Provisioning" }
@@ -31,6 +34,7 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 			"and the full UID is appended.")
 	fs.IntVar(&p.VolumeNameTemplate.MaxLength, "volume-name-max-length", 63,
 		"Maximum length of a name from --volume-name-template, 38 to 253. Does not apply to --volume-name-prefix.")
+
 	fs.StringVar(&p.DefaultFSType, "default-fstype", "",
 		"File system `type` for StorageClasses that don't specify one. If empty, the driver chooses.")
 	fs.BoolVar(&p.ExtraCreateMetadata, "extra-create-metadata", false,
@@ -39,6 +43,7 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 		"Mark a PersistentVolume as read-only when the only access mode of the PVC is ReadOnlyMany.")
 	fs.BoolVar(&p.PreventModeConversion, "prevent-volume-mode-conversion", true,
 		"Reject a restore that changes the volume mode, unless the VolumeSnapshotContent is annotated to allow it.")
+
 	fs.BoolVar(&p.StrictTopology, "strict-topology", false,
 		"For StorageClasses with WaitForFirstConsumer, request only the topology of the selected node, as requisite and preferred.")
 	fs.BoolVar(&p.ImmediateTopology, "immediate-topology", true,
@@ -49,6 +54,7 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 		"Check allowedTopologies against the labels of the selected node, as the scheduler does, and prefer that node's whole topology in the driver's own keys.")
 	fs.BoolVar(&p.TopologyOptional, "topology-optional", false,
 		"Request no topology if the driver is registered without any topology key and the StorageClass has no allowedTopologies. If false, such PVCs fail.")
+
 	fs.Var((*durationWithDays)(&p.DeleteDelay), "delete-delay",
 		"How long a released volume is kept before it is deleted, such as 90m or 7d. The annotation "+wellknown.AnnDeleteDelay+" of a StorageClass takes precedence.")
 	fs.StringSliceVar(&p.DeletionSecretNamespaces, "deletion-secret-namespaces", nil,
@@ -56,6 +62,7 @@ func (p *Provisioning) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&p.QuietEvents, "quiet-events", false,
 		"Record fewer events on PVCs and PersistentVolumes: one for all attempts of a PVC, one for each failure that differs from the last, "+
 			"and one if a PVC has no volume after a minute.")
+
 	fs.StringSliceVar(&p.CreateAnnotations, "create-metadata-annotations", nil,
 		"Annotations of the PVC to add to the parameters of CreateVolume: `keys`, or prefixes such as example.com/*, separated by commas.")
 	fs.StringSliceVar(&p.CreateLabels, "create-metadata-labels", nil,
@@ -78,16 +85,18 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 			"--volume-name-max-length=%d is more than the %d bytes that CSI allows for a name: the driver may reject a longer name, or cut off the UID at its end",
 			template.MaxLength, maxCSINameLength)
 	}
+
 	f.notNegative("delete-delay", p.DeleteDelay)
 	f.warnf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
 		p.VolumeNameUUIDLength)
 	for _, namespace := range p.DeletionSecretNamespaces {
 		f.Namespace("deletion-secret-namespaces", namespace)
 	}
+
 	for _, keys := range []struct {
 		flag     string
 		patterns []string
-		// dropped reports whether all keys of the pattern are left out.
+		// dropped reports whether every key that matches the pattern is skipped.
 		dropped func(pattern string) bool
 	}{
 		{"create-metadata-annotations", p.CreateAnnotations, volume.NeverSentToDriver},
@@ -98,7 +107,8 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 		_, err := volume.ParseKeys(keys.patterns)
 		f.each(keys.flag, err)
 		for _, pattern := range keys.patterns {
-			f.warnf(keys.dropped(pattern), "--%s: %q has no effect: keys that belong to Kubernetes or csi-provisioner are skipped",
+			f.warnf(keys.dropped(pattern),
+				"--%s: %q has no effect: keys that belong to Kubernetes or csi-provisioner are skipped",
 				keys.flag, pattern)
 		}
 	}

@@ -27,13 +27,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Gates returns the resolved feature gates; Validate has found nothing wrong with them.
+// The methods in this file derive the configuration of each part of the sidecar from the flags and
+// the environment.
+
+// Gates returns the resolved feature gates. It ignores errors, which Validate reports.
 func (o *Options) Gates() features.Gates {
 	gates, _, _ := features.Resolve(o.Connection.FeatureGates)
 	return gates
 }
 
-// NodeName returns the name of this node in node deployment, "" in central mode.
+// NodeName returns the name of this node with --node-deployment, and "" otherwise.
 func (o *Options) NodeName() string {
 	if !o.Node.Enabled {
 		return ""
@@ -41,25 +44,26 @@ func (o *Options) NodeName() string {
 	return o.Environment.NodeName
 }
 
-// LeaseNamespace returns the namespace of the leader lease, never empty.
+// LeaseNamespace returns the namespace of the leader Lease. It is never empty.
 func (o *Options) LeaseNamespace() string {
 	return cmp.Or(o.Election.Namespace, o.PodNamespace())
 }
 
-// PodNamespace returns the namespace of this pod, never empty.
+// PodNamespace returns the namespace of this pod, or "default" if that is unknown.
 func (o *Options) PodNamespace() string {
 	return cmp.Or(o.Environment.PodNamespace, o.Environment.AccountNamespace, metav1.NamespaceDefault)
 }
 
-// Holder returns the identity of this process in leases. The error says why leases of an earlier process of this pod
-// can be taken over only after they expire.
+// Holder returns this process's identity for Leases. The identity is valid even with an error, which
+// explains why the Leases of this pod's earlier processes can be taken over only after they expire.
 func (o *Options) Holder(driverName string) (election.Holder, error) {
 	env := &o.Environment
 	return election.NewHolder(driverName, election.PodName(env.PodName, env.AccountPod.Name, env.Hostname),
 		env.AccountPod.UID)
 }
 
-// Settings returns the settings of the controllers of volumes for a driver.
+// Settings combines the options with the driver's name and capabilities, for the controllers that
+// create and delete volumes.
 func (o *Options) Settings(identity driver.Identity) (provisioning.Settings, error) {
 	var errs []error
 	keys := func(patterns []string) volume.Keys {
@@ -84,8 +88,8 @@ func (o *Options) Settings(identity driver.Identity) (provisioning.Settings, err
 	return s, errors.Join(errs...)
 }
 
-// CapabilitiesOf returns the capabilities that matter to provisioning, without topology if the feature gate Topology is
-// off.
+// CapabilitiesOf returns the driver's capabilities that matter for provisioning. It leaves out
+// topology if the Topology feature gate is off.
 func CapabilitiesOf(identity driver.Identity, gates features.Gates) provisioning.Capabilities {
 	return provisioning.Capabilities{
 		ControllerService: identity.Plugin.Has(csi.PluginCapability_Service_CONTROLLER_SERVICE),
@@ -100,16 +104,18 @@ func CapabilitiesOf(identity driver.Identity, gates features.Gates) provisioning
 	}
 }
 
-// identity returns the unique name of this process for the volume attributes of PersistentVolumes.
+// identity returns a unique name for this process, which is stored in the volume attributes of PVs.
 func (o *Options) identity(driverName string) string {
-	identity := fmt.Sprintf("%d-%d-%s", time.Now().UnixMilli(), rand.IntN(10000), driverName) //nolint:gosec // identifies processes, protects nothing
+	identity := fmt.Sprintf("%d-%d-%s", time.Now().UnixMilli(),
+		rand.IntN(10000), driverName) //nolint:gosec // The number only tells processes apart.
 	if o.Node.Enabled {
 		identity += "-" + o.Environment.NodeName
 	}
 	return identity
 }
 
-// Spread returns the time over which the instances of all nodes distribute writes that one of them is enough for.
+// Spread returns the period over which the sidecars of all nodes stagger a write that only one of
+// them needs to make. It is zero without --node-deployment.
 func (o *Options) Spread() time.Duration {
 	if o.Node.Enabled {
 		return 10 * time.Second
@@ -117,7 +123,8 @@ func (o *Options) Spread() time.Duration {
 	return 0
 }
 
-// Address returns how to find the API server.
+// Address returns how to reach the API server. For the sidecar, the KUBECONFIG variable overrides
+// --kubeconfig. With AsKubectl, the flag wins, as it does in kubectl.
 func (o *Options) Address() cluster.Address {
 	c := &o.Connection
 	env := &o.Environment
@@ -133,10 +140,10 @@ func (o *Options) Address() cluster.Address {
 	return a
 }
 
-// Tracer returns nil if traces are disabled.
+// Tracer returns the tracer for --otlp-endpoint, or nil if tracing is disabled.
 func (o *Options) Tracer(ctx context.Context) (*trace.Tracer, error) {
 	if o.Traces.Endpoint == "" {
-		return nil, nil //nolint:nilnil // not wanted
+		return nil, nil //nolint:nilnil // Tracing is disabled.
 	}
 	cfg, errs := o.Traces.config(o.Environment)
 	if len(errs) > 0 {
@@ -146,8 +153,9 @@ func (o *Options) Tracer(ctx context.Context) (*trace.Tracer, error) {
 	return trace.New(ctx, cfg)
 }
 
-// hasOperationsConnection reports whether Leases of operations have their own connection. Nodes are many, and have no
-// large bursts.
+// hasOperationsConnection reports whether the Leases that record CreateVolume operations get their
+// own connection to the API server. In node deployment they don't, because there are many sidecars
+// and none has large bursts.
 func (o *Options) hasOperationsConnection() bool { return !o.Node.Enabled }
 
 // Clients returns the clients of the API server, each with its rate limit.
@@ -160,8 +168,11 @@ func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
 		}
 		config.Impersonate.Groups = o.AsGroups
 	}
+
 	c := cluster.ClientConfig{
-		Version: o.Version, Provisioning: o.provisioningLimits(), OperationsConnection: o.hasOperationsConnection(),
+		Version:              o.Version,
+		Provisioning:         o.provisioningLimits(),
+		OperationsConnection: o.hasOperationsConnection(),
 	}
 	if o.Capacity.Enabled {
 		c.Capacity = o.capacityLimits()
@@ -172,13 +183,16 @@ func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
 // DriverConfig describes the connection to the driver, without metrics and traces.
 func (o *Options) DriverConfig() driver.Config {
 	return driver.Config{
-		Address: o.Connection.CSIAddress, Timeout: o.Work.Timeout, Timeouts: o.Work.Timeouts, Migrated: migrated,
-		Node: o.Node.Enabled,
+		Address:  o.Connection.CSIAddress,
+		Timeout:  o.Work.Timeout,
+		Timeouts: o.Work.Timeouts,
+		Migrated: migrated,
+		Node:     o.Node.Enabled,
 	}
 }
 
-// OperationsConfig describes the Leases of operations, without a holder. They are in the namespace of the leader lease,
-// also without leader election.
+// OperationsConfig describes the Leases that record CreateVolume operations, except for their holder.
+// They are in the leader Lease's namespace, even if leader election is disabled.
 func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) *operations.Config {
 	return &operations.Config{
 		Leases:    o.operationLeases(clients),
@@ -194,7 +208,7 @@ func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) 
 	}
 }
 
-// Ownership returns what decides in node deployment which node serves a claim.
+// Ownership returns the component that decides which PVCs this node provisions in node deployment.
 func (o *Options) Ownership(
 	reader *lookup.Reader, capacity nodedeployment.CapacityGetter, recorder *events.Recorder,
 ) (*nodedeployment.Ownership, error) {
@@ -215,7 +229,7 @@ func (o *Options) Ownership(
 	}, nil
 }
 
-// IsOwnPod reports whether this pod has that name in Leases.
+// IsOwnPod reports whether name is the name under which this pod appears in Leases.
 func (o *Options) IsOwnPod(name string) bool {
 	env := &o.Environment
 	return name == election.PodName(env.PodName, env.AccountPod.Name, env.Hostname)

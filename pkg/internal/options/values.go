@@ -14,7 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 )
 
-// count is a flag value for an integer that is not negative.
+// count is a pflag.Value for a non-negative integer, such as a number of workers.
 type count int
 
 // countVar adds a flag for a count.
@@ -27,7 +27,7 @@ func countVar(fs *pflag.FlagSet, n *int, name string, value int, usage string) {
 func (c *count) Set(text string) error {
 	n, err := strconv.ParseUint(text, 0, 31)
 	if err != nil {
-		return errors.Unwrap(err)
+		return errors.Unwrap(err) // pflag's message already quotes the text.
 	}
 	*c = count(n)
 	return nil
@@ -38,10 +38,10 @@ func (c *count) String() string { return strconv.Itoa(int(*c)) }
 // Type is the kind of value that the usage text shows.
 func (c *count) Type() string { return "uint" }
 
-// durationWithDays is a flag value for a duration that may begin with whole days.
+// durationWithDays is a pflag.Value for a duration that may begin with whole days, such as 7d.
 type durationWithDays time.Duration
 
-// Set also accepts a negative duration, which the validation then reports together with all other mistakes.
+// Set accepts a negative duration, so that Validate can report it together with all other mistakes.
 func (d *durationWithDays) Set(text string) error {
 	length, err := time.ParseDuration(delay.InHours(text))
 	if err != nil {
@@ -61,10 +61,10 @@ func (d *durationWithDays) String() string {
 // Type is the kind of value that the usage text shows.
 func (d *durationWithDays) Type() string { return "duration" }
 
-// labels is a flag value "key:value,key:value". Repeated flags are merged.
+// labels is a pflag.Value of the form "key:value,key:value". Repeated flags are merged.
 type labels map[string]string
 
-// Set adds the pairs of text; each has exactly one colon.
+// Set adds the pairs in text. Each pair must contain exactly one colon.
 func (l *labels) Set(text string) error {
 	merged := maps.Clone(*l)
 	if merged == nil {

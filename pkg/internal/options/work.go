@@ -10,18 +10,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// Work configures concurrency, timeouts and retries.
-// app.WorkOptions documents the fields.
+// Work holds the flags for CSI timeouts, retries and the number of workers. app.WorkOptions documents
+// the fields.
 type Work struct {
-	Timeout                               time.Duration
-	Timeouts                              driver.Timeouts
-	RetryStart, RetryMax                  time.Duration
-	Workers, CreateWorkers, DeleteWorkers int
-	MaxCreatesPerSource                   int
-	CloneWorkers                          int
-	SnapshotSweep                         time.Duration
-	OperationLeases                       bool
-	DrainTimeout                          time.Duration
+	Timeout             time.Duration
+	Timeouts            driver.Timeouts
+	RetryStart          time.Duration
+	RetryMax            time.Duration
+	Workers             int
+	CreateWorkers       int
+	DeleteWorkers       int
+	MaxCreatesPerSource int
+	CloneWorkers        int
+	SnapshotSweep       time.Duration
+	OperationLeases     bool
+	DrainTimeout        time.Duration
 }
 
 func (*Work) title() string { return "Timing and concurrency" }
@@ -37,6 +40,7 @@ func (w *Work) addFlags(fs *pflag.FlagSet) {
 	fs.DurationVar(&w.RetryStart, "retry-interval-start", backoff.DefaultStart,
 		"Initial backoff after a failure. It doubles with each consecutive failure.")
 	fs.DurationVar(&w.RetryMax, "retry-interval-max", backoff.DefaultMax, "Maximum backoff after a failure.")
+
 	countVar(fs, &w.Workers, "worker-threads", 100,
 		"Concurrent workers for PVCs and, separately, for PersistentVolumes. 0 disables both.")
 	countVar(fs, &w.CreateWorkers, "create-threads", 0, "Concurrent workers for PVCs. 0 means --worker-threads.")
@@ -46,6 +50,7 @@ func (w *Work) addFlags(fs *pflag.FlagSet) {
 		"Maximum number of volumes that are created concurrently from one snapshot, or as clones of one PVC. Additional PVCs wait. 0 means no limit.")
 	countVar(fs, &w.CloneWorkers, "cloning-protection-threads", 1,
 		"Concurrent workers that remove finalizers from the sources of clones. 0 disables them.")
+
 	fs.DurationVar(&w.SnapshotSweep, "snapshot-orphan-sweep-interval", 5*time.Minute,
 		"Interval between sweeps for orphaned finalizers on VolumeSnapshots that were used for restores. 0 or less disables the sweep.")
 	fs.BoolVar(&w.OperationLeases, "operation-leases", true,
@@ -70,8 +75,8 @@ func (w *Work) validate(_ Environment, f *Findings) {
 	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
 }
 
-// MissingWorkers returns the warning if claims or PersistentVolumes have no workers, else "". The sidecar starts all the
-// same, as external-provisioner does.
+// MissingWorkers returns a warning if PVCs or PersistentVolumes have no workers, and "" otherwise.
+// The sidecar starts anyway, as external-provisioner does.
 func (w *Work) MissingWorkers() string {
 	noCreates := w.Creating() == 0
 	noDeletes := w.Deleting() == 0
@@ -86,7 +91,7 @@ func (w *Work) MissingWorkers() string {
 	return ""
 }
 
-// Creating returns the number of workers for claims.
+// Creating returns the number of workers for PVCs.
 func (w *Work) Creating() int { return cmp.Or(w.CreateWorkers, w.Workers) }
 
 // Deleting returns the number of workers for PersistentVolumes.

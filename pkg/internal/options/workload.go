@@ -12,18 +12,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Sidecar has the options of a sidecar in another process, as a command like check sees them. They reach the
-// API server as that command does.
+// Sidecar holds the options of a sidecar that runs in another process, as a diagnostic command such
+// as check reconstructs them. The settings for reaching the API server are the command's own.
 type Sidecar struct {
 	*Options
-	// Unresolved has the flags and variables whose values are not known. Such a flag keeps its default.
+	// Unresolved has an error for each flag or variable whose value is unknown. Such a flag keeps its
+	// default.
 	Unresolved []error
-	// OwnKubeconfig means that the sidecar does not use its service account, and may serve another cluster.
+	// OwnKubeconfig means that the sidecar does not use its service account, and may serve another
+	// cluster.
 	OwnKubeconfig bool
 }
 
-// OfSidecar returns the options that a sidecar in a pod gets from its arguments and environment. Flags of the sidecar
-// that are set in o win. The error is that with which the sidecar refuses its command line; Validate finds the others.
+// OfSidecar returns the options that a sidecar in a pod gets from its arguments and environment.
+// Flags that are set in o override the sidecar's. It returns an error if the sidecar could not parse
+// its command line. Call Validate to find other mistakes.
 func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 	var unresolved []error
 	getenv := func(name string) string {
@@ -42,6 +45,7 @@ func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 		AccountNamespace: sidecar.Namespace,
 		AccountPod:       process.Pod{Name: sidecar.Pod.Name},
 	}
+
 	s, err := o.OfArguments(sidecar.Args, env, sidecar.Env.Unresolved)
 	if err != nil {
 		return nil, err
@@ -50,8 +54,8 @@ func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 	return s, nil
 }
 
-// OfArguments is ofSidecar for a command line without the name of the program. It skips the values for which
-// Unresolved returns an error.
+// OfArguments is like OfSidecar, but takes a command line without the program's name. It skips each
+// value for which unresolved returns an error, such as a reference to an unknown variable.
 func (o *Options) OfArguments(args []string, env Environment, unresolved func(string) error) (*Sidecar, error) {
 	s := &Sidecar{Options: New(env)}
 	s.Version = o.Version
@@ -70,6 +74,7 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 		return err != nil
 	}
 	err := flags.ParseAll(s.Trim(root, args), func(flag *pflag.Flag, value string) error {
+		// An unknown value isn't recorded as unresolved if the caller overrides the flag anyway.
 		if o.IsSet(flag.Name) && !known(value) || skip("--"+flag.Name, value) {
 			return nil
 		}
@@ -78,16 +83,18 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 	if err != nil {
 		return nil, WithHint(command, err)
 	}
+
 	stray := slices.DeleteFunc(flags.Args(), func(arg string) bool { return arg == RunCommand || skip(arg, arg) })
 	if err := NoArguments(command, stray); err != nil {
 		return nil, err
 	}
+
 	s.OwnKubeconfig = s.Connection.Kubeconfig != "" || s.Connection.Master != "" || env.Kubeconfig != ""
 	s.ConnectAs(o)
 	return s, o.copyGiven(flags)
 }
 
-// ConnectAs makes the options reach the API server as those of the caller do.
+// ConnectAs copies the caller's settings for reaching the API server into o.
 func (o *Options) ConnectAs(caller *Options) {
 	c := &o.Connection
 	c.Kubeconfig = caller.Connection.Kubeconfig
@@ -104,7 +111,7 @@ func (o *Options) ConnectAs(caller *Options) {
 	o.Environment.InCluster = caller.Environment.InCluster
 }
 
-// copyGiven sets the flags that the command line of o sets.
+// copyGiven copies the flags that were set on o's command line to the given flag set.
 func (o *Options) copyGiven(to *pflag.FlagSet) error {
 	var errs []error
 	for _, set := range o.Flags.sets {
@@ -112,6 +119,7 @@ func (o *Options) copyGiven(to *pflag.FlagSet) error {
 			list, isList := flag.Value.(pflag.SliceValue)
 			switch {
 			case !flag.Changed:
+				// A default must not override the value from the sidecar's arguments.
 			case isList:
 				errs = append(errs, to.Lookup(flag.Name).Value.(pflag.SliceValue).Replace(list.GetSlice()))
 			default:
@@ -122,7 +130,8 @@ func (o *Options) copyGiven(to *pflag.FlagSet) error {
 	return errors.Join(errs...)
 }
 
-// AdoptCluster selects the cluster that a sidecar with these arguments serves, unless the caller has selected one.
+// AdoptCluster points o at the cluster that a sidecar with these arguments serves, unless the user
+// has selected one with --kubeconfig or --master.
 func (o *Options) AdoptCluster(args []string) {
 	if o.IsSet("kubeconfig") || o.IsSet("master") {
 		return
@@ -131,6 +140,6 @@ func (o *Options) AdoptCluster(args []string) {
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.StringVar(&o.Connection.Kubeconfig, "kubeconfig", "", "")
 	flags.StringVar(&o.Connection.Master, "master", "", "")
-	_ = flags.Parse(args) // the sidecar has accepted them
+	_ = flags.Parse(args) // The sidecar has already accepted these arguments.
 	o.Connection.AsKubectl = false
 }
