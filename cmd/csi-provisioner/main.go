@@ -9,7 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/app"
 )
 
-// version is the version of this build. Set it with -ldflags "-X main.version=…".
+// version is set at link time, with -ldflags "-X main.version=…".
 var version string
 
 func main() {
@@ -17,8 +17,8 @@ func main() {
 	os.Exit(app.Main(buildVersion(version, info)))
 }
 
-// buildVersion returns the version that was set at link time, or else the module version that `go
-// install` records. info may be nil.
+// buildVersion returns the version that was set at link time, or else the module version that
+// `go install` records. info may be nil.
 func buildVersion(stamped string, info *debug.BuildInfo) string {
 	switch {
 	case stamped != "":

@@ -205,8 +205,8 @@ func writeCommands(w io.Writer, command *cobra.Command, except ...string) {
 	}
 }
 
-// runQuery runs one of the plugin's commands, such as status, and returns the exit code: 0 if the
-// command succeeds, whatever it finds, 2 for a usage error, and 1 for other errors.
+// runQuery runs one of the plugin's commands, such as status, and returns the exit code. A command
+// can print an answer and still fail, as check does when it finds a problem.
 func (p *program) runQuery(command query.Command) int {
 	shared := command.Shared()
 	name := displayName(p.args[0]) + " " + shared.Name

@@ -56,8 +56,8 @@ type task struct {
 	run  func(context.Context)
 }
 
-// newHolder returns this process's identity for Leases. It also tries to take a lock within the pod,
-// which proves that the pod's earlier processes have exited, so that their Leases are free.
+// newHolder returns this process's identity for Leases. It also tries to take a lock within the pod.
+// Earlier holders of that lock must have exited, so their Leases can be taken over at once.
 func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
 	if simulation := host.Simulated(ctx); simulation != nil {
 		return simulation.Holder
@@ -133,8 +133,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	return creation, deletion, err
 }
 
-// The code looks for these interfaces with type assertions, so without these checks a changed method
-// would silently disable a feature.
+// These interfaces are found by type assertions, which would fail silently if a method changed.
 var (
 	_ deleter.Operations      = (*provisioner.Controller)(nil)
 	_ optional.Rebinder       = (*provisioner.Controller)(nil)
@@ -182,8 +181,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
-	// Only the capacity controller waits for this cache, so PVCs are provisioned even if the objects
-	// cannot be listed.
+	// Only the capacity controller waits for this cache, so provisioning works even if it never syncs.
 	b.background = append(b.background, task{"capacity objects", objects.RunWithContext})
 	metrics, err := capacity.NewMetrics(b.kubeRegistry.Register)
 	if err != nil {
@@ -229,9 +227,9 @@ func (b *builder) cloneProtection(provision *provisioner.Controller) (controller
 	})
 }
 
-// helpers returns the snapshot sweep and two controllers that only record events: one while the
+// helpers combines snapshotProtection with two controllers that only record events: one while the
 // driver is disconnected, and one about mistaken settings on StorageClasses and PVCs. It also adds
-// the node cleanup, which has its own Lease and therefore runs as a background task.
+// the cleanup after lost nodes, which has its own Lease and therefore runs as a background task.
 func (b *builder) helpers(provision *provisioner.Controller) (controller, error) {
 	snapshots, err := b.snapshotProtection()
 	if err != nil {

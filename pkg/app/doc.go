@@ -27,7 +27,7 @@
 //
 // # Reading the code
 //
-// Start at wire in run.go: it connects the driver, the informers, the controllers and the leader election.
+// Start at wire in run.go, which connects the driver, informers, controllers and leader election.
 //
 //   - What wire calls: sidecar.go makes the clients and connects to the driver, controllers.go builds
 //     the controllers, and election.go starts them once this process leads. node.go adds node

@@ -26,7 +26,7 @@ func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error)
 	if err != nil {
 		return nil, err
 	}
-	b.informers.StartFromWatchCache()
+	b.informers.StartFromWatchCache() // A new leader's caches must catch up anyway (see runAsLeader).
 	leader.ReadAhead(ctx)
 	return leader, nil
 }
@@ -51,7 +51,7 @@ func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all 
 		simulation.Wired(b, all) // Tests that simulate a process inspect its parts.
 	}
 
-	// A previous leader's last writes may not be in the caches yet. CatchUp finds out which resource
+	// An earlier process's last writes may not be in the caches yet. CatchUp finds out which resource
 	// versions the caches must reach.
 	run := func(stop, work context.Context) error {
 		var reading sync.WaitGroup
@@ -116,7 +116,7 @@ func (b *builder) leaderConfig() election.Config {
 	return c
 }
 
-// lease returns the configuration that all elections of this process share. It sets no durations.
+// lease returns the configuration of an election, without durations. The Lease is named after lock.
 func (b *builder) lease(lock string) election.Config {
 	return election.Config{
 		Leases:    b.clients.Lease.CoordinationV1(),

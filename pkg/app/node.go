@@ -27,8 +27,7 @@ const (
 	cleanupDrainTimeout = 10 * time.Second
 )
 
-// ownership returns the component that decides which PVCs this node provisions. It returns nil
-// without --node-deployment.
+// ownership returns what decides which PVCs this node provisions, or nil without --node-deployment.
 func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (provisioner.Ownership, error) {
 	if !b.options.Node.Enabled {
 		return nil, nil //nolint:nilnil // central mode

@@ -43,11 +43,12 @@ type ConnectionOptions struct {
 type ProvisioningOptions struct {
 	// Settings holds most of these options. Run ignores the fields that it derives itself: Driver,
 	// InTree, Capabilities and Identity from the driver, CrossNamespace from its feature gate, and
-	// CreateMetadata and CopyToPV from the lists below, whose patterns volume.ParseKeys reads.
+	// CreateMetadata and CopyToPV from the four lists below.
 	provisioning.Settings
 	// QuietEvents drops events that repeat the last one of their object (--quiet-events).
 	QuietEvents bool
 	// CreateAnnotations selects PVC annotations to send to the driver (--create-metadata-annotations).
+	// Here and in the next three lists, an entry is a key or a prefix such as "example.com/*".
 	CreateAnnotations []string
 	// CreateLabels selects PVC labels to send to the driver (--create-metadata-labels).
 	CreateLabels []string
@@ -83,8 +84,8 @@ type WorkOptions struct {
 	// SnapshotSweep is the interval between sweeps for leftover finalizers on VolumeSnapshots
 	// (--snapshot-orphan-sweep-interval). Zero or less disables the sweep.
 	SnapshotSweep time.Duration
-	// OperationLeases records each CreateVolume operation in a Lease, so that a crash leaks no volume
-	// (--operation-leases).
+	// OperationLeases records each CreateVolume operation in a Lease (--operation-leases), so that a
+	// later process can finish it and a crash leaks no volume.
 	OperationLeases bool
 	// DrainTimeout is how long running CSI calls have to finish and save their PVs after Run's
 	// context has ended (--shutdown-drain-timeout).
@@ -103,7 +104,7 @@ type CapacityOptions struct {
 	PollInterval time.Duration
 	// Workers is the number of concurrent workers (--capacity-threads). Zero disables them.
 	Workers int
-	// ImmediateBinding includes classes with immediate binding (--capacity-for-immediate-binding).
+	// ImmediateBinding includes StorageClasses with immediate binding (--capacity-for-immediate-binding).
 	ImmediateBinding bool
 	// RespectAllowedTopologies omits topology segments that are not in the StorageClass's
 	// allowedTopologies (--capacity-respect-allowed-topologies).
@@ -164,7 +165,6 @@ type HTTPOptions struct {
 
 // TracesOptions configure the export of traces.
 type TracesOptions struct {
-	// Endpoint is the collector's address, in a form that trace.ParseEndpoint accepts
-	// (--otlp-endpoint). Empty disables tracing.
+	// Endpoint is the collector (--otlp-endpoint; see trace.ParseEndpoint). Empty disables tracing.
 	Endpoint string
 }

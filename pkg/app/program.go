@@ -37,7 +37,8 @@ type program struct {
 	// terminationLog is the file from which the kubelet reads the container's termination message.
 	terminationLog string
 	version        string
-	run            func(context.Context, *options.Options) error
+	// run runs the sidecar until its context ends.
+	run func(context.Context, *options.Options) error
 	// exit ends the process when a second signal arrives during shutdown.
 	exit func(code int)
 }
@@ -71,8 +72,7 @@ func (p *program) serve(o *options.Options) int {
 	return exitOK
 }
 
-// setUp validates the options, and configures logging and the Go runtime. It returns all
-// configuration errors joined into one.
+// setUp validates the options, and configures logging and the Go runtime. It joins all errors.
 func setUp(o *options.Options) (klog.Logger, error) {
 	warnings, problems := o.Validate()
 	// An invalid logging configuration is not applied. Validate has already reported it.

@@ -34,15 +34,13 @@ func logWarnings(logger klog.Logger, warnings []string) {
 	}
 }
 
-// run is Main's counterpart of Run. It expects that setUp has validated the options and configured
-// the Go runtime.
+// run is Main's counterpart of Run, called after setUp has validated the options and tuned the runtime.
 func run(ctx context.Context, o *options.Options) error {
 	userChoseProcs := o.Environment.GOMAXPROCS != "" || o.Connection.SetMaxProcs
 	return runSidecar(ctx, o, !userChoseProcs)
 }
 
-// runSidecar starts the sidecar and blocks until it has stopped. If reduceProcs is true, it lowers
-// GOMAXPROCS after startup.
+// runSidecar runs the sidecar until it stops. With reduceProcs, it lowers GOMAXPROCS after startup.
 func runSidecar(ctx context.Context, o *options.Options, reduceProcs bool) error {
 	group, ctx := process.NewGroup(ctx)
 	if err := wire(ctx, o, group); err != nil {
@@ -83,7 +81,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	helpers, err := b.helpers(provision) // snapshot sweep, node cleanup, warning events
+	helpers, err := b.helpers(provision) // snapshot finalizers, node cleanup, warning events
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ const (
 	// gcPercent is the value of GOGC. Go's default of 100 saves a few percent of CPU but needs more
 	// memory. Below 75, CPU use grows faster than memory use falls.
 	gcPercent = 75
-	// memoryLimitFraction is the part of the container's memory limit that becomes GOMEMLIMIT.
+	// memoryLimitFraction is the largest part of the container's memory limit that GOMEMLIMIT gets.
 	memoryLimitFraction = 0.9
 	// executableBytes is the room that GOMEMLIMIT leaves for the executable's pages. They also count
 	// against the container's limit, and without room the kernel keeps evicting and rereading them.

@@ -24,7 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// When the sidecar stops, it first tries to send its pending Kubernetes events to the API server.
+// Before the sidecar exits, it tries to send its pending Kubernetes events to the API server.
 const (
 	// flushTimeoutAfterSignal limits that attempt when a signal has stopped the process.
 	flushTimeoutAfterSignal = 3 * time.Second
@@ -56,7 +56,7 @@ type sidecar struct {
 	leader atomic.Pointer[election.Leader]
 }
 
-// newSidecar creates the API clients, and starts tracing, the HTTP server and the event writer in group.
+// newSidecar creates the API clients, and starts tracing, HTTP serving and event writing in group.
 func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (*sidecar, error) {
 	config, err := cluster.RESTConfig(ctx, o.Address())
 	if err != nil {
@@ -151,9 +151,9 @@ func checkConnected(d *driver.Driver) error {
 	return nil
 }
 
-// driverAwayLimit returns how long a leader waits for a disconnected driver before it exits. Without
-// leader election it returns zero, which means no limit. A standby may have a working driver, and
-// should not wait longer for the Lease than if the leader had crashed.
+// driverAwayLimit returns how long a leader waits for a disconnected driver before it exits, or
+// zero without leader election. A standby may have a working driver, and should not wait longer for
+// the Lease than if the leader had crashed.
 func (s *sidecar) driverAwayLimit() time.Duration {
 	if !s.options.Election.Enabled {
 		return 0
@@ -161,8 +161,8 @@ func (s *sidecar) driverAwayLimit() time.Duration {
 	return min(s.options.Election.LeaseDuration, driveraway.MaxLimit)
 }
 
-// driverConfig returns the configuration of the CSI connection. With leader election, volume and
-// capacity calls are sent only while this process holds the Lease.
+// driverConfig returns the configuration of the CSI connection. With leader election, CreateVolume,
+// DeleteVolume and GetCapacity are sent only while this process holds the Lease.
 func (s *sidecar) driverConfig() driver.Config {
 	c := s.options.DriverConfig()
 	c.Metrics = s.callMetrics

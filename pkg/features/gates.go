@@ -27,9 +27,9 @@ var specs = map[featuregate.Feature]featuregate.FeatureSpec{
 	releaseOnExit:        {Default: false, PreRelease: featuregate.Alpha},
 }
 
-// Gates are the resolved feature gates. All are off in the zero value. Resolve(nil) returns the defaults.
+// Gates are the resolved feature gates. The zero value has all off; Resolve(nil) gives the defaults.
 type Gates struct {
-	// Topology enables topology. If it is off, the driver's topology capability is ignored.
+	// Topology makes the sidecar honor the driver's topology capability, which is otherwise ignored.
 	Topology bool
 	// VolumeAttributesClass passes the parameters of a PVC's VolumeAttributesClass to the driver.
 	VolumeAttributesClass bool
@@ -42,8 +42,8 @@ type Gates struct {
 }
 
 // Resolve applies the requested values to the defaults. It also returns notes for the log, sorted by
-// gate, about gates that are ignored or will be removed. It fails if a retired gate is turned off or
-// a gate is unknown, and in the latter case lists the valid names.
+// gate, about gates that are ignored or will be removed. It fails if a former gate that is now always
+// on is set to false, or if a gate is unknown, in which case the error lists the valid names.
 func Resolve(requested map[string]bool) (Gates, []string, error) {
 	var (
 		notes   []string

@@ -12,8 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// HTTP holds the flags of the HTTP server for metrics and health checks. app.HTTPOptions documents
-// the fields.
+// HTTP holds the flags of the metrics and health server. app.HTTPOptions documents the fields.
 type HTTP struct {
 	Address        string
 	MetricsAddress string

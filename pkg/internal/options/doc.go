@@ -1,5 +1,5 @@
-// Package options has the flags and the environment of a sidecar, checks them, and derives the configuration of its
-// parts. The sidecar and the diagnostic commands share it, so that both read arguments in the same way.
+// Package options reads and checks a sidecar's flags and environment, and derives the configuration of
+// its parts. The diagnostic commands share it, so that they read arguments just as the sidecar does.
 //
 // # The ordinary path
 //
@@ -24,5 +24,5 @@
 // # Parts that settings.go configures
 //
 //   - migration.go translates the objects of in-tree plugins.
-//   - leases.go has the client for the Leases of operations.
+//   - leases.go has the client for the Leases that record CreateVolume operations.
 package options

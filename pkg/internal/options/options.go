@@ -52,7 +52,7 @@ type Group interface {
 	validate(Environment, *Findings)
 }
 
-// Flags are the flags of a sidecar.
+// Flags holds the pflag definitions that write to the options, and remembers how they were given.
 type Flags struct {
 	// sets has one FlagSet for each section of the help.
 	sets []*pflag.FlagSet
@@ -194,7 +194,7 @@ func (o *Options) validateCombinations(f *Findings) {
 // addLogging adds the logging flags of component-base with shorter usage texts.
 func addLogging(logging *logsapi.LoggingConfiguration, fs *pflag.FlagSet) {
 	logsapi.AddFlags(logging, fs)
-	// These flags need a feature gate that --feature-gates does not offer, as in external-provisioner.
+	// As in external-provisioner, --feature-gates does not offer the gate that the alpha flags need.
 	const alpha = "Alpha. Only the default value is accepted."
 	for name, usage := range map[string]string{
 		"logging-format":            "Log format: text or json.",

@@ -27,10 +27,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// The methods in this file derive the configuration of each part of the sidecar from the flags and
-// the environment.
-
-// Gates returns the resolved feature gates. It ignores errors, which Validate reports.
+// Gates returns the resolved feature gates. Like the methods below, it turns the options into the
+// configuration that a part of the sidecar needs. It ignores errors, which Validate reports.
 func (o *Options) Gates() features.Gates {
 	gates, _, _ := features.Resolve(o.Connection.FeatureGates)
 	return gates

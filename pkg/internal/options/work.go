@@ -10,8 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// Work holds the flags for CSI timeouts, retries and the number of workers. app.WorkOptions documents
-// the fields.
+// Work holds the flags for CSI timeouts, retries and workers. app.WorkOptions documents the fields.
 type Work struct {
 	Timeout             time.Duration
 	Timeouts            driver.Timeouts

@@ -16,11 +16,9 @@ import (
 // as check reconstructs them. The settings for reaching the API server are the command's own.
 type Sidecar struct {
 	*Options
-	// Unresolved has an error for each flag or variable whose value is unknown. Such a flag keeps its
-	// default.
+	// Unresolved lists the flags and variables whose values are unknown. Such a flag keeps its default.
 	Unresolved []error
-	// OwnKubeconfig means that the sidecar does not use its service account, and may serve another
-	// cluster.
+	// OwnKubeconfig means that the sidecar doesn't use its service account and may serve another cluster.
 	OwnKubeconfig bool
 }
 
@@ -55,7 +53,7 @@ func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 }
 
 // OfArguments is like OfSidecar, but takes a command line without the program's name. It skips each
-// value for which unresolved returns an error, such as a reference to an unknown variable.
+// value for which unresolved returns an error, such as a $(VAR) whose value isn't known.
 func (o *Options) OfArguments(args []string, env Environment, unresolved func(string) error) (*Sidecar, error) {
 	s := &Sidecar{Options: New(env)}
 	s.Version = o.Version
