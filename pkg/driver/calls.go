@@ -14,18 +14,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// method is a method of a generated client.
+// method is a unary method of a generated CSI client, with the request Q and the response R.
 type method[Q, R any] func(context.Context, Q, ...grpc.CallOption) (R, error)
 
 // timeout is the time that a call may take.
 type timeout struct {
 	duration time.Duration
-	flags    string // that raise it
+	// flags names the command-line flags that raise the timeout, for use in an error message.
+	flags string
 }
 
 func (d *Driver) defaultTimeout() timeout { return timeout{d.cfg.Timeout, "--timeout"} }
 
-// timeoutOf returns the timeout of a flag whose zero value means --timeout.
+// timeoutOf returns the timeout that a flag sets, or that of --timeout if the flag's value is zero.
 func (d *Driver) timeoutOf(flag string, value time.Duration) timeout {
 	if value == 0 {
 		return timeout{d.cfg.Timeout, "--timeout or " + flag}
@@ -49,22 +50,25 @@ func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
 	return d.timeoutOfRequest(req).duration
 }
 
-// CreateVolume waits for Config.AwaitCall and calls the driver. It blocks until the response, the timeout CreateTimeout or the end of
-// ctx. Each error has a gRPC status. Its type says where it comes from:
-//   - outcome.Error with outcome.Unchanged: the request was not sent, because the driver is not connected, Config.MayCall returned
-//     an error (outcome.ErrPostponed), ctx has ended, or req cannot be encoded;
-//   - outcome.Error with CutOff: the timeout, the end of ctx or the loss of the connection ended the call. After the
-//     timeout, the text names its flag;
-//   - outcome.Error with outcome.Background, without CutOff: the driver responded, but the response cannot be read;
-//   - any other type: the driver sent this status, with or without a response message before it.
+// CreateVolume waits for Config.AwaitCall and calls the driver. It blocks until the driver
+// responds, CreateTimeout elapses or ctx ends. It does not change req.
 //
-// It does not change req.
+// Every error has a gRPC status, and its type tells the caller what became of the request:
+//   - An outcome.Error with outcome.Unchanged means that the request was not sent, because the
+//     driver is not connected, Config.MayCall returned an error (outcome.ErrPostponed), ctx has
+//     ended, or req cannot be encoded.
+//   - An outcome.Error with CutOff means that the timeout, the end of ctx or the loss of the
+//     connection ended the call. After a timeout, the message names the flag that raises it.
+//   - An outcome.Error with outcome.Background but without CutOff means that the driver responded,
+//     but its response cannot be read.
+//   - Any other error is the status that the driver sent, with or without a response message.
 func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	return sendWhenAllowed(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
 }
 
-// DeleteVolume calls the driver with Timeouts.Delete. Errors are as for CreateVolume. A call that had to wait for Config.AwaitCall
-// is not sent, and returns outcome.ErrPostponed: the caller must check again that nobody needs the volume.
+// DeleteVolume calls the driver with Timeouts.Delete, and returns errors as CreateVolume does. If
+// Config.MayCall refuses the call, it waits for Config.AwaitCall but then returns outcome.ErrPostponed
+// without sending anything, because the caller must check again that nobody needs the volume.
 func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error {
 	_, err := send(ctx, d, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
 	if errors.Is(err, outcome.ErrPostponed) {
@@ -78,23 +82,28 @@ func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (
 	return sendWhenAllowed(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
 
-// maxListSize is the maximum size of a response to ListVolumes. A driver without paging returns all volumes at once.
+// maxListSize is the maximum size of a response to ListVolumes. It is large because a driver
+// without paging returns all volumes at once.
 const maxListSize = 256 << 20
 
-// ListVolumes calls the driver with Config.Timeout, also if Config.MayCall returns an error. Errors are as for CreateVolume.
+// ListVolumes calls the driver with Config.Timeout, ignoring Config.MayCall. It fails like
+// CreateVolume.
 func (d *Driver) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer l.release()
-	list := func(ctx context.Context, req *csi.ListVolumesRequest, opts ...grpc.CallOption) (*csi.ListVolumesResponse, error) {
+
+	list := func(
+		ctx context.Context, req *csi.ListVolumesRequest, opts ...grpc.CallOption,
+	) (*csi.ListVolumesResponse, error) {
 		return l.controller.ListVolumes(ctx, req, append(opts, grpc.MaxCallRecvMsgSize(maxListSize))...)
 	}
 	return call(ctx, &exchange{}, d.defaultTimeout(), list, req)
 }
 
-// MayCall returns the result of Config.MayCall, nil without one.
+// MayCall returns the result of Config.MayCall, or nil if that isn't set.
 func (d *Driver) MayCall() error {
 	if d.cfg.MayCall == nil {
 		return nil
@@ -108,7 +117,7 @@ func (d *Driver) acquire(ctx context.Context) (*link, error) {
 		return nil, outcome.With(outcome.Unchanged, status.FromContextError(err).Err())
 	}
 	d.mu.Lock()
-	l := d.link // retired while the driver is not connected
+	l := d.link // While the driver is disconnected, this is the lost link, which can't be acquired.
 	d.mu.Unlock()
 	if !l.acquire() {
 		return nil, outcome.With(outcome.Unchanged,
@@ -122,7 +131,8 @@ func (d *Driver) awaitCall(ctx context.Context) bool {
 	return d.cfg.AwaitCall != nil && d.cfg.AwaitCall(ctx) == nil
 }
 
-// sendWhenAllowed is send, but waits while the call is postponed. The timeout begins after the wait.
+// sendWhenAllowed is like send, but waits while Config.MayCall refuses a call that may be allowed
+// soon. The timeout begins after the wait.
 func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
 	f func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (R, error) {
@@ -144,25 +154,29 @@ func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
 		return resp, err
 	}
 	defer l.release()
-	return call(ctx, &exchange{mayCall: d.MayCall}, limit, func(ctx context.Context, req Q, opts ...grpc.CallOption) (R, error) {
-		return f(l.controller, ctx, req, opts...)
-	}, req)
+	return call(ctx, &exchange{mayCall: d.MayCall}, limit,
+		func(ctx context.Context, req Q, opts ...grpc.CallOption) (R, error) {
+			return f(l.controller, ctx, req, opts...)
+		}, req)
 }
 
-// call calls f with a timeout and records the call in e. Errors are as for CreateVolume.
+// call calls f with a timeout, and notes in e what was sent and received. It classifies the error
+// as described for CreateVolume.
 func call[Q, R any](ctx context.Context, e *exchange, limit timeout, f method[Q, R], req Q) (R, error) {
 	limited, cancel := context.WithTimeout(ctx, limit.duration)
 	defer cancel()
 	resp, err := f(e.recorded(limited), req)
 	err = e.origin(limited, err)
 	if status.Code(err) == codes.DeadlineExceeded && expired(limited) && !expired(ctx) {
-		err = fmt.Errorf("%w (no response within %s; if the driver needs longer, raise %s)", err, limit.duration, limit.flags)
+		err = fmt.Errorf("%w (no response within %s; if the driver needs longer, raise %s)",
+			err, limit.duration, limit.flags)
 	}
 	return resp, err
 }
 
-// ask calls f on a connection whose driver is not identified yet. If the connection is lost, it returns errRestarted. The driver gets the
-// timeout of the call as its deadline, never an earlier deadline of ctx; the end of ctx cancels the call.
+// ask calls f on a connection whose driver is not identified yet. If the connection is lost, it
+// returns errRestarted. The end of ctx cancels the call, but the deadline that the driver sees is
+// always that of the call's own timeout.
 func ask[Q, R any](ctx context.Context, d *Driver, l *link, f method[Q, R], req Q) (R, error) {
 	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

@@ -13,50 +13,55 @@ import (
 )
 
 const (
-	// fieldRequirements is the field accessibility_requirements of csi.CreateVolumeRequest.
+	// fieldRequirements is the number of accessibility_requirements in csi.CreateVolumeRequest.
 	fieldRequirements protoreflect.FieldNumber = 7
-	// shareFrom is the size in bytes from which encoded requirements are sent without a copy.
-	shareFrom = 4 << 10
+	// minSharedBytes is the size from which encoded requirements are sent without being copied.
+	minSharedBytes = 4 << 10
 )
 
-// codec is the codec of gRPC with two additions. It does not copy accessibility requirements that package topology has encoded: in a large
-// cluster they have hundreds of kilobytes, the same for all calls in flight. And it records in the exchange that a response is garbled.
+// codec is gRPC's protobuf codec with two additions:
+//   - It doesn't copy the accessibility requirements of a CreateVolume request if package topology
+//     has already encoded them. In a large cluster they take hundreds of kilobytes, and are the
+//     same for all calls in flight.
+//   - It notes when a response can't be decoded, so that gRPC's error isn't taken for the driver's.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{CodecV2: encoding.GetCodecV2("proto")} }
 
-// Marshal encodes a message. The result shares memory with encoded requirements, which must never change.
+// Marshal encodes a message. The result may share memory with the requirements, which must not change.
 func (c codec) Marshal(message any) (mem.BufferSlice, error) {
 	create, ok := message.(*csi.CreateVolumeRequest)
 	if !ok {
 		return c.CodecV2.Marshal(message)
 	}
 	shared := encodedRequirements(create.GetAccessibilityRequirements())
-	if len(shared) < shareFrom {
+	if len(shared) < minSharedBytes {
 		return c.CodecV2.Marshal(message)
 	}
+
 	rest, err := proto.Marshal(withoutRequirements(create))
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", message, err)
 	}
-	// The order of the fields in a message does not matter.
+	// The order of fields in a message doesn't matter, so the requirements can follow the rest.
 	rest = protowire.AppendTag(rest, fieldRequirements, protowire.BytesType)
 	rest = protowire.AppendVarint(rest, uint64(len(shared)))
 	return mem.BufferSlice{mem.SliceBuffer(rest), mem.SliceBuffer(shared)}, nil
 }
 
-// Unmarshal decodes a message.
+// Unmarshal decodes a message. For a recordedReply, it also notes whether decoding failed.
 func (c codec) Unmarshal(data mem.BufferSlice, message any) error {
-	r, ok := message.(*recordedReply)
+	recorded, ok := message.(*recordedReply)
 	if !ok {
 		return c.CodecV2.Unmarshal(data, message)
 	}
-	err := c.CodecV2.Unmarshal(data, r.reply)
-	r.exchange.garbled.Store(err != nil)
+	err := c.CodecV2.Unmarshal(data, recorded.reply)
+	recorded.exchange.garbled.Store(err != nil)
 	return err
 }
 
-// encodedRequirements returns requirements that package topology has encoded, nil for all others.
+// encodedRequirements returns the bytes of requirements that package topology has encoded, which it
+// stores as the unknown fields of an otherwise empty message. For other requirements it returns nil.
 func encodedRequirements(r *csi.TopologyRequirement) []byte {
 	if len(r.GetRequisite()) > 0 || len(r.GetPreferred()) > 0 {
 		return nil

@@ -20,9 +20,10 @@ import (
 // probeInterval is the interval of Probe calls while the driver is not ready.
 const probeInterval = time.Second
 
-// Connect waits until the driver is ready, or until ctx ends, and reads its identity. It returns an error if cfg is not
-// valid, if Probe fails with a permanent error, if the socket's mount was removed, or if another call fails. Call Supervise afterwards, and Close when all
-// calls have ended.
+// Connect waits until the CSI driver is ready, or until ctx ends, and reads its name and
+// capabilities. It returns an error if cfg is invalid, if Probe fails with a permanent error, if
+// the socket's mount was removed, or if another call fails. Call Supervise afterwards, and Close
+// when all calls have ended.
 func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	path, err := socketPath(cfg.Address)
 	if err != nil {
@@ -37,17 +38,20 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	if cfg.Migrated == nil {
 		cfg.Migrated = func(string) bool { return false }
 	}
+
 	d := &Driver{cfg: cfg, path: path}
 	d.link, d.identity, err = d.establish(ctx, newWaitReporter(cfg.Address))
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.Metrics.setConnected(true)
 	klog.FromContext(ctx).Info("Connected to the CSI driver", "driver", d.identity.Name, "address", cfg.Address,
 		"pluginCapabilities", names(d.identity.Plugin), "controllerCapabilities", names(d.identity.Controller))
 	return d, nil
 }
 
+// dialUnix connects to the driver's socket, or to the simulated driver that a test has put in ctx.
 func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	if simulation := host.Simulated(ctx); simulation != nil {
 		return simulation.DialDriver(ctx)
@@ -55,10 +59,10 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 
-// establish connects to the driver and identifies it. It starts again if the connection is lost, and for a driver that
-// was connected before also after temporary errors, because that driver has just restarted. It returns other errors.
+// establish connects to the driver and identifies it. It retries with backoff while it can't
+// connect, and after the errors that unlessRetriable accepts.
 func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
-	known := d.identity.Name != ""
+	isReconnect := d.identity.Name != ""
 	for failures := 0; ; failures++ {
 		var fatal error
 		l, err := d.open(ctx)
@@ -66,12 +70,13 @@ func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Iden
 			fatal = checkMount(d.path)
 		} else {
 			var identity Identity
-			if identity, err = d.identify(ctx, l, wait, known); err == nil {
+			if identity, err = d.identify(ctx, l, wait, isReconnect); err == nil {
 				return l, identity, nil
 			}
 			l.retire()
-			fatal = unlessRetriable(err, known)
+			fatal = unlessRetriable(err, isReconnect)
 		}
+
 		if ctx.Err() == nil && fatal != nil {
 			return nil, Identity{}, fmt.Errorf("CSI driver at %q: %w", d.cfg.Address, fatal)
 		}
@@ -86,9 +91,10 @@ func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Iden
 	}
 }
 
-// unlessRetriable returns nil if the driver is identified again after this error, and otherwise the error.
-func unlessRetriable(err error, known bool) error {
-	if errors.Is(err, errRestarted) || known && notYet(err) {
+// unlessRetriable returns err, or nil if another attempt should follow: after a lost connection or,
+// when reconnecting to a driver that has just restarted, after a temporary error.
+func unlessRetriable(err error, isReconnect bool) error {
+	if errors.Is(err, errRestarted) || isReconnect && isTemporary(err) {
 		return nil
 	}
 	return err
@@ -98,7 +104,7 @@ func unlessRetriable(err error, known bool) error {
 func (d *Driver) open(ctx context.Context) (*link, error) {
 	raw, err := d.cfg.dial(ctx, d.path)
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil {
-		return nil, op.Err // callers add the address
+		return nil, op.Err // This leaves out the address, which the callers add.
 	}
 	if err != nil {
 		return nil, err
@@ -110,11 +116,12 @@ func (d *Driver) open(ctx context.Context) (*link, error) {
 	return newLink(ctx, raw, interceptors...)
 }
 
-// identify waits until the driver is ready and reads its identity. known is set if the driver was connected before.
-func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, known bool) (Identity, error) {
+// identify waits until the driver is ready and reads its identity.
+func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, isReconnect bool) (Identity, error) {
 	if err := d.probe(ctx, l, wait); err != nil {
 		return Identity{}, err
 	}
+
 	info, err := ask(ctx, d, l, l.identity.GetPluginInfo, &csi.GetPluginInfoRequest{})
 	name := info.GetName()
 	if err == nil && name == "" {
@@ -123,7 +130,8 @@ func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, know
 	if err != nil {
 		return Identity{}, fmt.Errorf("read its name: %w", err)
 	}
-	if !known {
+
+	if !isReconnect {
 		migrated := d.cfg.Migrated(name)
 		d.cfg.Metrics.setDriver(name, migrated)
 		if migrated {
@@ -136,7 +144,8 @@ func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, know
 	return d.readIdentity(ctx, l, name)
 }
 
-// probe waits until the driver is ready.
+// probe calls Probe until the driver is ready. As in the CSI specification, a response without the
+// ready field means that it is.
 func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
@@ -146,9 +155,9 @@ func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 		case err == nil && (resp.GetReady() == nil || resp.GetReady().GetValue()):
 			return nil
 		case err == nil:
-			wait.report(ctx, errNotYet)
-		case ctx.Err() == nil && notYet(err):
-			wait.report(ctx, fmt.Errorf("%w: %w", errNotYet, err))
+			wait.report(ctx, errNotReady)
+		case ctx.Err() == nil && isTemporary(err):
+			wait.report(ctx, fmt.Errorf("%w: %w", errNotReady, err))
 		default:
 			return fmt.Errorf("probe: %w", err)
 		}
@@ -160,7 +169,7 @@ func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 	}
 }
 
-// readIdentity reads the capabilities of the driver and, in node deployment, its node.
+// readIdentity reads the capabilities of the driver and, with Config.Node, calls NodeGetInfo.
 func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identity, error) {
 	plugin, err := ask(ctx, d, l, l.identity.GetPluginCapabilities, &csi.GetPluginCapabilitiesRequest{})
 	if err != nil {
@@ -181,7 +190,7 @@ func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identi
 
 const (
 	unixPrefix = "unix://"
-	// maxPath is the size of sun_path without the terminating zero byte.
+	// maxPath is the longest path of a Unix socket: the size of sun_path without the final zero byte.
 	maxPath = 107
 )
 
@@ -191,13 +200,15 @@ func CheckAddress(address string) error {
 	return err
 }
 
-// socketPath returns the path in a valid address.
+// socketPath validates the address and returns the path of its socket.
 func socketPath(address string) (string, error) {
 	path := strings.TrimPrefix(address, unixPrefix)
-	// The plugin validates a pod's address, which is a Linux path even if the plugin runs on Windows.
+	// The kubectl plugin validates a pod's address, which is a Linux path even on Windows.
 	isAbsolute := strings.HasPrefix(path, "/") || filepath.IsAbs(path)
 	if !isAbsolute || strings.ContainsRune(path, 0) {
-		return "", fmt.Errorf("CSI address %q is invalid: specify an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)", address)
+		return "", fmt.Errorf(
+			"CSI address %q is invalid: specify an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)",
+			address)
 	}
 	if len(path) > maxPath {
 		return "", fmt.Errorf("CSI address %q is invalid: the path of a socket has at most %d bytes, this one has %d",

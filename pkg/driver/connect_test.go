@@ -458,7 +458,7 @@ func TestProbeTimeout(t *testing.T) {
 func TestProbeErrors(t *testing.T) {
 	t.Parallel()
 	for code := codes.Canceled; code <= codes.Unauthenticated; code++ {
-		if notYet(status.Error(code, "")) {
+		if isTemporary(status.Error(code, "")) {
 			continue
 		}
 		t.Run(code.String(), func(t *testing.T) {

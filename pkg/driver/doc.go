@@ -1,23 +1,24 @@
-// Package driver is the gRPC connection to the CSI driver. It waits until the driver is ready, reads its identity,
-// sends CSI calls with metrics, and connects again after the driver has restarted. It never repeats a call, and sends
-// none to a restarted driver whose identity it has not compared. Secrets are removed from logs and errors.
+// Package driver is the gRPC connection to the CSI driver. It waits until the driver is ready,
+// reads its identity (its name and capabilities), sends CSI calls with metrics, and reconnects
+// after the driver has restarted. It never repeats a call, and sends none to a restarted driver
+// before it has checked that the identity is unchanged. Secrets are removed from logs and errors.
 //
-// Two of these promises need more than csi-lib-utils has. Its connection lets gRPC reconnect by itself, or not at all,
-// so that nothing can compare the identity first. Its protosanitizer strips the fields that are marked as secret, but
-// not a secret that the driver quotes in an error or in another field.
+// csi-lib-utils can't keep the last two promises. Its connection lets gRPC reconnect by itself, or
+// not at all, so nothing can compare the identity first. Its protosanitizer strips the fields that
+// are marked as secret, but not a secret that the driver quotes in an error or in another field.
 //
 // # The ordinary path
 //
 //  1. driver.go declares the Driver and its Config.
 //  2. connect.go waits until the driver is ready, and reads its name and capabilities (identity.go).
 //  3. calls.go sends each CSI call, with its timeout.
-//  4. exchange.go records what a call has sent and received. That tells a call that was never sent from
-//     one that was cut off, and both from an error of the driver.
+//  4. exchange.go records what a call has sent and received. That shows whether a failed call was
+//     never sent, ended without a response, or was answered with an error by the driver.
 //
-// # When the driver is away
+// # When the driver is unavailable
 //
 //   - link.go is the connection to one process of the driver, and notices its loss.
-//   - supervise.go connects again, and holds back the work meanwhile.
+//   - supervise.go reconnects, and holds back the work meanwhile.
 //   - wait.go logs why the sidecar is still waiting.
 //   - mount.go detects that the socket's directory was removed on the host.
 //

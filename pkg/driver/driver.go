@@ -9,59 +9,66 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config configures the connection.
+// Config configures the connection to the CSI driver. Only Address and Timeout are required.
 type Config struct {
-	// Address is the socket (--csi-address): an absolute path, or unix:// and an absolute path. Required.
+	// Address is the driver's socket (--csi-address), as an absolute path with or without unix://.
 	Address string
-	// Timeout is the timeout of calls (--timeout). Required.
+	// Timeout is the default timeout of a call (--timeout).
 	Timeout time.Duration
 	// Timeouts replace Timeout for some calls.
 	Timeouts Timeouts
 	// AwayLimit is how long Supervise waits for a lost driver. Zero means no limit.
 	AwayLimit time.Duration
-	// MayGiveUp is called after each AwayLimit without the driver. If it returns false, Supervise continues to wait. It must not
-	// block. Nil means true.
+	// MayGiveUp is called each time that AwayLimit elapses without the driver. If it returns false,
+	// Supervise continues to wait. It must not block. If it is nil, Supervise gives up.
 	MayGiveUp func() bool
-	// Migrated reports whether the driver serves the migrated volumes of an in-tree plugin. It is then probed a second time, and
-	// the metrics of calls have the label "migrated". Nil means false.
+	// Migrated reports whether the driver serves the migrated volumes of an in-tree plugin. Such a
+	// driver is probed a second time, and the metrics of its calls have the label "migrated".
 	Migrated func(driverName string) bool
-	// Node is set in node deployment: the identity of the driver then includes the topology of its node (NodeGetInfo).
+	// Node is set if the sidecar runs on each node (--node-deployment). The driver's identity then
+	// includes the topology that NodeGetInfo returns.
 	Node bool
-	// Metrics records the calls. Nil means none.
+	// Metrics records the duration and the result of the calls.
 	Metrics *Metrics
-	// MayCall is called immediately before each CreateVolume, DeleteVolume and GetCapacity. If it returns an error, the call is not
-	// sent. It must not block. Nil means that all calls are allowed.
+	// MayCall is called immediately before each CreateVolume, DeleteVolume and GetCapacity. If it
+	// returns an error, the call is not sent. With leader election, it checks that this process
+	// still holds the Lease. It must not block. If it is nil, all calls are allowed.
 	MayCall func() error
-	// AwaitCall blocks while MayCall would refuse a call that may be allowed soon. It returns an error if the call will
-	// not be allowed, or if ctx ends. Nil means that refused calls return at once.
+	// AwaitCall blocks while MayCall would refuse a call that may be allowed soon. It returns an error
+	// if the call won't be allowed, or if ctx ends. If it is nil, refused calls return at once.
 	AwaitCall func(ctx context.Context) error
-	// Intercept is an interceptor for all calls. It gets their errors without secrets. Nil means none.
+	// Intercept wraps all calls. The errors that it sees have had their secrets removed.
 	Intercept grpc.UnaryClientInterceptor
 
 	// dial connects to the socket. Only tests set it.
 	dial func(ctx context.Context, path string) (net.Conn, error)
 }
 
-// Timeouts are the timeouts of some calls. Zero means Config.Timeout.
+// Timeouts are the timeouts of particular calls. A zero value stands for Config.Timeout.
 type Timeouts struct {
-	// Create is for CreateVolume without a content source (--create-timeout), Restore for a snapshot as the source
-	// (--restore-timeout), Clone for a volume (--clone-timeout).
-	Create, Restore, Clone time.Duration
+	// Create is for CreateVolume without a content source (--create-timeout).
+	Create time.Duration
+	// Restore is for CreateVolume from a snapshot (--restore-timeout).
+	Restore time.Duration
+	// Clone is for CreateVolume from another volume (--clone-timeout).
+	Clone time.Duration
 	// Delete is for DeleteVolume (--delete-timeout).
 	Delete time.Duration
 }
 
-// Driver is the connection to the CSI driver. Its methods may be called concurrently, except Supervise and Close.
+// Driver is the connection to the CSI driver. All methods but Supervise and Close may run concurrently.
 type Driver struct {
 	cfg      Config
 	path     string
 	identity Identity
 
-	mu   sync.Mutex // guards the fields below
-	link *link      // the last connection, which may be lost
-	// back is closed when a lost driver is connected again. It is nil while the driver is connected.
-	back chan struct{}
-	wait *waitReporter // of the last loss
+	mu sync.Mutex // guards the fields below
+	// link is the latest gRPC connection, which may have been lost.
+	link *link
+	// reconnected is closed when a lost driver is back. It is nil while the driver is connected.
+	reconnected chan struct{}
+	// wait describes the wait for the driver after the latest loss.
+	wait *waitReporter
 	// onReconnect has the functions that OnReconnect has registered.
 	onReconnect []func()
 }

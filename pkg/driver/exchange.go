@@ -16,18 +16,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// exchange records what was sent and received during one call. It tells errors of the driver from those of gRPC, which have the same codes.
-// Safe for concurrent use.
+// exchange records what was sent and received during one CSI call. gRPC's own errors have the same
+// codes as the driver's, so only this record shows whether the driver can have seen a failed
+// request, and whether it has responded. It is safe for concurrent use.
 type exchange struct {
 	// mayCall is Config.MayCall, or nil if the call is always allowed.
 	mayCall func() error
 	// refused is set if mayCall returned an error.
 	refused atomic.Bool
-	// sent is set before the first byte of the request is sent.
+	// sent is set once gRPC has handed the request to the connection, so the driver may have got it.
 	sent atomic.Bool
 	// garbled is set if a response message cannot be decoded.
 	garbled atomic.Bool
-	// trailers is set when the trailers arrived, which contain the status of the driver.
+	// trailers is set once the gRPC trailers have arrived, which contain the driver's status.
 	trailers atomic.Bool
 }
 
@@ -38,13 +39,14 @@ func (e *exchange) recorded(ctx context.Context) context.Context {
 	return context.WithValue(ctx, exchangeKey{}, e)
 }
 
-// exchangeOf returns the exchange of a call, nil if none records it.
+// exchangeOf returns the exchange that records the call with this context, or nil if there is none.
 func exchangeOf(ctx context.Context) *exchange {
 	e, _ := ctx.Value(exchangeKey{}).(*exchange)
 	return e
 }
 
-// origin classifies the error of the recorded call, which had the context ctx; see Driver.CreateVolume.
+// origin classifies the error of the recorded call by where it came from, as described for
+// Driver.CreateVolume. ctx is the context of that call.
 func (e *exchange) origin(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
@@ -54,31 +56,36 @@ func (e *exchange) origin(ctx context.Context, err error) error {
 	case !e.sent.Load():
 		return outcome.With(outcome.Unchanged, err)
 	case e.unreadable(err):
-		return outcome.With(outcome.Background, err) // the driver has probably succeeded
+		return outcome.With(outcome.Background, err) // The driver has probably succeeded.
 	case !e.trailers.Load():
 		return outcome.WithoutAnswer(err)
 	case expired(ctx):
-		// The server has our deadline too. Drivers report its expiry with any code, while their backend works on.
+		// The driver has our deadline too, and may report its expiry with any code while its
+		// backend continues to work. So this error doesn't show that the work has ended.
 		return outcome.WithoutAnswer(status.Error(codes.DeadlineExceeded, status.Convert(err).Message()))
 	case ctx.Err() != nil && status.Code(err) == codes.Canceled:
-		return outcome.WithoutAnswer(err) // the trailers came too late to be read
+		return outcome.WithoutAnswer(err) // The trailers came too late to be read.
 	default:
 		return err
 	}
 }
 
-// unreadable reports whether err is gRPC's refusal of a response: it is garbled or too large, or the status OK came
-// with no message or with several. For the last three, only the text of the error tells.
+// unreadable reports whether err means that gRPC has rejected the driver's response: it is garbled
+// or too large, or the status OK came with no message or with several. Except for a garbled
+// response, these cases can only be recognized by the text of the error.
 func (e *exchange) unreadable(err error) bool {
 	text := status.Convert(err).Message()
-	tooLarge := !e.trailers.Load() && strings.Contains(text, "larger than max") // see receiveWindow
+	// The driver's own status could have this text too, but it would have come in the trailers.
+	// receiveWindow keeps the trailers of an oversized response from arriving first.
+	tooLarge := !e.trailers.Load() && strings.Contains(text, "larger than max")
 	return e.garbled.Load() || tooLarge || strings.HasPrefix(text, "cardinality violation")
 }
 
-// deadlineSlack is how much earlier than we a server may see our deadline expire: some count in whole milliseconds.
+// deadlineSlack is how much earlier a deadline may expire for the driver than for the sidecar,
+// because some servers count in whole milliseconds.
 const deadlineSlack = 5 * time.Millisecond
 
-// expired reports whether the deadline of ctx has come. The timer of ctx may not have fired yet.
+// expired reports whether the deadline of ctx has come, even if its timer hasn't fired yet.
 func expired(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && time.Until(deadline) <= deadlineSlack
@@ -87,7 +94,8 @@ func expired(ctx context.Context) bool {
 // recorder is the stats.Handler that fills in the exchange of each call.
 type recorder struct{}
 
-// HandleRPC is called concurrently. The call returns only after HandleRPC has got the trailers.
+// HandleRPC notes the request and the trailers. It is called concurrently. If a call gets trailers,
+// it returns only after HandleRPC has seen them.
 func (recorder) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	e := exchangeOf(ctx)
 	if e == nil {
@@ -116,9 +124,13 @@ type recordedReply struct {
 	exchange *exchange
 }
 
-// permit calls mayCall immediately before the request is sent, so it must be the last interceptor. It also passes the exchange to
-// the codec. Tests compare its log lines with the calls that the driver received.
-func permit(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// permit is the interceptor that calls mayCall. It must be the last one, so that the check comes
+// immediately before the request is sent. It also passes the exchange to the codec. Tests compare
+// its log lines with the calls that the driver received.
+func permit(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
 	if e := exchangeOf(ctx); e != nil {
 		reply = &recordedReply{reply: reply, exchange: e}
 		if e.mayCall != nil {

@@ -163,7 +163,7 @@ func TestCallOnLostConnection(t *testing.T) {
 	}
 	defer l.release()
 	s.Stop()
-	if !l.lost(quiet(t)) {
+	if !l.awaitLoss(quiet(t)) {
 		t.Fatal("the connection is not lost")
 	}
 	if _, err := call(quiet(t), &exchange{}, d.defaultTimeout(), l.controller.CreateVolume, &csi.CreateVolumeRequest{Name: "v"}); originOf(err) != notSent {

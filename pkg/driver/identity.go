@@ -10,40 +10,45 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// PluginSet is a set of plugin capabilities, ControllerSet a set of controller capabilities. Nil is the empty set.
+// PluginSet and ControllerSet hold the capabilities that a CSI driver reports in
+// GetPluginCapabilities and ControllerGetCapabilities. A nil set is empty.
 type (
 	PluginSet     = sets.Set[csi.PluginCapability_Service_Type]
 	ControllerSet = sets.Set[csi.ControllerServiceCapability_RPC_Type]
 )
 
-// Identity is the name of the driver and its capabilities. Read-only.
+// Identity is what the driver says about itself when the sidecar connects. A driver that restarts
+// must come back with the same identity. Callers must not modify it.
 type Identity struct {
 	// Name is never empty.
 	Name       string
 	Plugin     PluginSet
 	Controller ControllerSet
-	// Node is the response to NodeGetInfo, nil without Config.Node.
+	// Node is the response to NodeGetInfo. It is nil unless Config.Node is set.
 	Node *csi.NodeGetInfoResponse
 }
 
-// difference returns an error that describes what has changed, nil if nothing has.
+// difference returns an error that describes what has changed, or nil if nothing has.
 func difference(before, now Identity) error {
 	var changes []string
 	if before.Name != now.Name {
 		changes = append(changes, fmt.Sprintf("its name was %q and is %q", before.Name, now.Name))
 	}
 	if !before.Plugin.Equal(now.Plugin) {
-		changes = append(changes, fmt.Sprintf("its plugin capabilities were %v and are %v", names(before.Plugin), names(now.Plugin)))
+		changes = append(changes, fmt.Sprintf("its plugin capabilities were %v and are %v",
+			names(before.Plugin), names(now.Plugin)))
 	}
 	if !before.Controller.Equal(now.Controller) {
-		changes = append(changes, fmt.Sprintf("its controller capabilities were %v and are %v", names(before.Controller), names(now.Controller)))
+		changes = append(changes, fmt.Sprintf("its controller capabilities were %v and are %v",
+			names(before.Controller), names(now.Controller)))
 	}
-	// The ID of the node is not used, and some drivers change it at each start.
+	// The node's ID isn't compared, because it isn't used and some drivers change it at each start.
 	was := before.Node.GetAccessibleTopology()
 	is := now.Node.GetAccessibleTopology()
 	if !proto.Equal(was, is) {
 		changes = append(changes, fmt.Sprintf("the topology of its node was %s and is %s", segmentsOf(was), segmentsOf(is)))
 	}
+
 	if len(changes) == 0 {
 		return nil
 	}

@@ -20,10 +20,11 @@ const (
 	handshakeTimeout = 20 * time.Second
 	// lossGrace is how long the state of the connection may lag behind the error of a call.
 	lossGrace = 100 * time.Millisecond
-	// maxResponse is the maximum size of a response, the default of gRPC.
+	// maxResponse is the maximum size of a response. It equals gRPC's default.
 	maxResponse = 4 << 20
-	// receiveWindow is the HTTP/2 flow control window. It must be smaller than maxResponse and must not grow, so that the trailers
-	// of a response that is too large do not arrive before gRPC has refused it.
+	// receiveWindow is the HTTP/2 flow control window. It must be smaller than maxResponse and must
+	// not grow, so that the trailers of an oversized response don't arrive before gRPC has rejected
+	// it. exchange.unreadable relies on that order.
 	receiveWindow = 64 << 10
 )
 
@@ -32,8 +33,8 @@ var (
 	errLost   = errors.New("the connection to the CSI driver is lost")
 )
 
-// link is a connection to one process of the driver. gRPC cannot reconnect it, so that no call reaches a restarted driver whose
-// identity was not compared yet.
+// link is a gRPC connection to one process of the CSI driver. gRPC cannot reconnect it, so no call
+// reaches a restarted driver before the sidecar has checked that it is still the same driver.
 type link struct {
 	conn *grpc.ClientConn
 	raw  *socket
@@ -42,9 +43,10 @@ type link struct {
 	controller csi.ControllerClient
 	node       csi.NodeClient
 
-	mu      sync.Mutex // guards the fields below
-	calls   int        // in flight
-	retired bool       // the last call closes the connection
+	mu            sync.Mutex // guards the fields below
+	callsInFlight int
+	// retired means that no new call may start, and that the last one closes the connection.
+	retired bool
 }
 
 // socket is a net.Conn with a channel that is closed before the calls on the connection fail.
@@ -64,6 +66,7 @@ func (s *socket) Close() error {
 // newLink returns a gRPC connection over raw after the handshake. It closes raw if it fails.
 func newLink(ctx context.Context, raw net.Conn, interceptors ...grpc.UnaryClientInterceptor) (*link, error) {
 	sock := &socket{Conn: raw, closed: make(chan struct{})}
+	// gRPC's dialer gets the socket only once, which is what prevents a reconnection.
 	unused := make(chan net.Conn, 1)
 	unused <- sock
 	conn, err := grpc.NewClient("passthrough:///csi",
@@ -86,9 +89,13 @@ func newLink(ctx context.Context, raw net.Conn, interceptors ...grpc.UnaryClient
 	if err != nil {
 		return nil, errors.Join(err, sock.Close())
 	}
+
 	l := &link{
-		conn: conn, raw: sock,
-		identity: csi.NewIdentityClient(conn), controller: csi.NewControllerClient(conn), node: csi.NewNodeClient(conn),
+		conn:       conn,
+		raw:        sock,
+		identity:   csi.NewIdentityClient(conn),
+		controller: csi.NewControllerClient(conn),
+		node:       csi.NewNodeClient(conn),
 	}
 	if err := l.handshake(ctx); err != nil {
 		l.retire()
@@ -109,7 +116,7 @@ func (l *link) handshake(ctx context.Context) error {
 			return errNoGRPC
 		case connectivity.Idle:
 			l.conn.Connect()
-		case connectivity.Connecting:
+		case connectivity.Connecting: // The handshake is under way, so there is only the wait below.
 		}
 		if !l.conn.WaitForStateChange(ctx, state) {
 			return errNoGRPC
@@ -127,8 +134,8 @@ func (l *link) alive() bool {
 	}
 }
 
-// lost blocks until the connection is lost. It returns false if ctx ended first.
-func (l *link) lost(ctx context.Context) bool {
+// awaitLoss blocks until the connection is lost. It returns false if ctx ends first.
+func (l *link) awaitLoss(ctx context.Context) bool {
 	for l.alive() {
 		if !l.conn.WaitForStateChange(ctx, connectivity.Ready) {
 			return false
@@ -144,36 +151,38 @@ func (l *link) lostBy(ctx context.Context, err error) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, lossGrace)
 	defer cancel()
-	return l.lost(ctx)
+	return l.awaitLoss(ctx)
 }
 
-// acquire returns false if the connection is not usable any more. Else the caller must call release after its call.
+// acquire registers a call, or returns false if the connection is no longer usable. If it returns
+// true, the caller must call release after its call.
 func (l *link) acquire() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.retired || !l.alive() {
 		return false
 	}
-	l.calls++
+	l.callsInFlight++
 	return true
 }
 
 func (l *link) release() {
 	l.mu.Lock()
-	l.calls--
-	last := l.retired && l.calls == 0
+	l.callsInFlight--
+	last := l.retired && l.callsInFlight == 0
 	l.mu.Unlock()
 	if last {
 		l.close()
 	}
 }
 
-// retire closes the connection when no call is in flight: a driver that stops gracefully still responds to those.
+// retire closes the connection as soon as no call is in flight, because a driver that stops
+// gracefully still responds to those calls.
 func (l *link) retire() {
 	l.mu.Lock()
 	first := !l.retired
 	l.retired = true
-	idle := l.calls == 0
+	idle := l.callsInFlight == 0
 	l.mu.Unlock()
 	if first && idle {
 		l.close()

@@ -12,25 +12,31 @@ import (
 	"k8s.io/component-base/metrics"
 )
 
-// maxHeld is the maximum number of samples kept until the driver's name is known: 15 minutes of probes.
+// maxHeld limits the samples of CSI calls that are kept until the driver's name, a label of the
+// metrics, is known. It is enough for 15 minutes of Probe calls.
 const maxHeld = 1000
 
-// unknownDriver is the label driver_name before the name of the driver is known, as in csi-lib-utils.
+// unknownDriver is the value of the label driver_name until the name is known, as in csi-lib-utils.
 const unknownDriver = "unknown-driver"
 
-// Metrics has the histogram csi_sidecar_operations_seconds of CSI calls and the gauge driver_connected, which is 1 while
-// Driver.Gate is open. The first thousand samples are kept until the driver's name is known. They are dropped for a driver with
-// migrated volumes, whose histogram has one more label. A Metrics is for one Connect. Safe for concurrent use; nil records
-// nothing.
+// Metrics has the histogram csi_sidecar_operations_seconds of CSI calls, and the gauge
+// driver_connected, which is 1 while the driver is connected and ready. Calls that are made before
+// the driver's name is known are recorded later, up to a thousand of them. They are dropped if the
+// driver serves migrated in-tree volumes, because its histogram has one more label.
+//
+// A Metrics serves one call of Connect, and is safe for concurrent use. A nil Metrics records nothing.
 type Metrics struct {
 	registry  metrics.KubeRegistry
-	connected *prometheus.GaugeVec // driver_connected, with one series
+	connected *prometheus.GaugeVec
 
-	mu   sync.Mutex // guards the fields below
-	name string     // of the driver, or unknownDriver
-	// plain and migrated record the samples. They are nil until the driver's name is known.
-	plain, migrated csimetrics.CSIMetricsManager
-	held            []sample
+	mu         sync.Mutex // guards the fields below
+	driverName string
+	// plain records the calls for ordinary volumes. It is nil until the driver's name is known.
+	plain csimetrics.CSIMetricsManager
+	// migrated records the calls for migrated volumes. It is set together with plain.
+	migrated csimetrics.CSIMetricsManager
+	// held has the samples that wait for the driver's name.
+	held []sample
 }
 
 type sample struct {
@@ -42,9 +48,11 @@ type sample struct {
 // NewMetrics returns a Metrics with its own registry.
 func NewMetrics() *Metrics {
 	m := &Metrics{
-		registry: metrics.NewKubeRegistry(), name: unknownDriver,
+		registry:   metrics.NewKubeRegistry(),
+		driverName: unknownDriver,
 		connected: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "driver_connected", Help: "1 while the CSI driver is connected and ready, else 0.",
+			Name: "driver_connected",
+			Help: "1 while the CSI driver is connected and ready, else 0.",
 		}, []string{"driver_name"}),
 	}
 	m.registry.Registerer().MustRegister(m.connected)
@@ -62,8 +70,8 @@ func (m *Metrics) setConnected(connected bool) {
 	if connected {
 		value = 1
 	}
-	m.connected.Reset()
-	m.connected.WithLabelValues(m.name).Set(value)
+	m.connected.Reset() // This drops the series of unknownDriver once the name is known.
+	m.connected.WithLabelValues(m.driverName).Set(value)
 }
 
 // Gatherer returns the registry. It may be used before Connect.
@@ -72,13 +80,14 @@ func (m *Metrics) Gatherer() prometheus.Gatherer { return m.registry }
 // migratedKey is the context key of WithMigrated.
 type migratedKey struct{}
 
-// WithMigrated returns a context for a call that sets the label "migrated" of its sample. The default is false. Drivers without migrated
-// volumes do not have the label.
+// WithMigrated returns a context that sets the label "migrated" in the metric of a call. The
+// default is false. Drivers without migrated volumes do not have the label.
 func WithMigrated(ctx context.Context, migrated bool) context.Context {
 	return context.WithValue(ctx, migratedKey{}, migrated)
 }
 
-// setDriver sets the label driver_name of all samples, and adds the label "migrated" if migrated is set. Only the first call has an effect.
+// setDriver sets the label driver_name of all samples, and adds the label "migrated" if migrated is
+// true. Only the first call has an effect.
 func (m *Metrics) setDriver(name string, migrated bool) {
 	if m == nil {
 		return
@@ -88,9 +97,10 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 	if m.plain != nil {
 		return
 	}
+
 	held := m.held
 	m.held = nil
-	m.name = name
+	m.driverName = name
 	options := []csimetrics.MetricsManagerOption{
 		csimetrics.WithProcessStartTime(false), csimetrics.WithCustomRegistry(m.registry),
 	}
@@ -102,6 +112,7 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 		}
 		return
 	}
+
 	manager := csimetrics.NewCSIMetricsManagerWithOptions(name, append(options, csimetrics.WithMigration())...)
 	m.plain = withMigratedLabel(manager, false)
 	m.migrated = withMigratedLabel(manager, true)
@@ -110,13 +121,16 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 func withMigratedLabel(manager csimetrics.CSIMetricsManager, migrated bool) csimetrics.CSIMetricsManager {
 	labelled, err := manager.WithLabelValues(map[string]string{csimetrics.LabelMigrated: strconv.FormatBool(migrated)})
 	if err != nil {
-		return manager // impossible: WithMigration declared the label
+		return manager // This can't happen, because WithMigration has declared the label.
 	}
 	return labelled
 }
 
 // intercept records the call, unless Config.MayCall refused it.
-func (m *Metrics) intercept(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (m *Metrics) intercept(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
 	begin := time.Now()
 	err := invoker(ctx, method, req, reply, cc, opts...)
 	if e := exchangeOf(ctx); e != nil && e.refused.Load() {
@@ -136,7 +150,7 @@ func (m *Metrics) observe(s sample, migrated bool) {
 	switch {
 	case m.plain == nil && len(m.held) < maxHeld:
 		m.held = append(m.held, s)
-	case m.plain == nil:
+	case m.plain == nil: // The sample is dropped, because too many are held already.
 	case migrated:
 		m.migrated.RecordMetrics(s.method, s.err, s.duration)
 	default:

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 )
 
-// checkMount returns an error if the nearest existing directory above the path is a mount whose directory was removed on
-// the host. No socket can ever appear there. Such a directory can still be opened, but reading it fails with ENOENT.
+// checkMount returns an error if the driver's socket can never appear at path, because the nearest
+// existing directory above it is a mount whose source was removed on the host. Such a directory can
+// still be opened, but reading it fails with ENOENT.
 func checkMount(path string) error {
 	parent := filepath.Dir(path)
 	dir, err := os.Open(parent) //nolint:gosec // The path is the driver's address.
@@ -20,13 +21,17 @@ func checkMount(path string) error {
 		return nil // A directory that cannot be opened proves nothing.
 	}
 	defer func() { _ = dir.Close() }()
+
 	if _, err := dir.Readdirnames(1); errors.Is(err, fs.ErrNotExist) && isStillAt(dir, parent) {
-		return fmt.Errorf("the directory that is mounted at %s was removed on the host; the container must restart to mount the new one", parent)
+		return fmt.Errorf(
+			"the directory that is mounted at %s was removed on the host; the container must restart to mount the new one",
+			parent)
 	}
 	return nil
 }
 
-// isStillAt tells a mount from an ordinary directory that the driver removed after it was opened.
+// isStillAt reports whether path still leads to the open directory. That distinguishes a mount from
+// an ordinary directory that the driver removed after it was opened.
 func isStillAt(dir *os.File, path string) bool {
 	opened, openedErr := dir.Stat()
 	current, currentErr := os.Stat(path)

@@ -20,7 +20,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// logCalls logs the request and response of a call at verbosity 5. It removes secrets from them and from the error.
+// logCalls is the gRPC interceptor that logs the request and response of a CSI call at verbosity 5.
+// It removes the request's secrets from both, and from the error that it returns at any verbosity,
+// because a driver may quote a secret anywhere.
 func logCalls(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
@@ -44,26 +46,26 @@ func visible(message any, hidden secrets) string {
 	return hidden.redact(protosanitizer.StripSecrets(message).String())
 }
 
-// readable returns the request with its accessibility requirements decoded, if package topology has encoded them. They
-// would be missing in the log.
+// readable returns the request with its accessibility requirements decoded. If package topology has
+// encoded them in advance, they would otherwise be missing from the log.
 func readable(req any) any {
 	create, ok := req.(*csi.CreateVolumeRequest)
 	if !ok || len(create.GetAccessibilityRequirements().ProtoReflect().GetUnknown()) == 0 {
 		return req
 	}
-	bytes, err := proto.Marshal(create)
+	encoded, err := proto.Marshal(create)
 	if err != nil {
 		return req
 	}
 	plain := &csi.CreateVolumeRequest{}
-	if err := proto.Unmarshal(bytes, plain); err != nil {
+	if err := proto.Unmarshal(encoded, plain); err != nil {
 		return req
 	}
 	return plain
 }
 
-// redactError removes secrets from the message of err, and the details of its status, which nothing uses, if there are
-// secrets.
+// redactError removes secrets from the message of err. If the request had secrets, it also drops
+// the details of the gRPC status, which nothing uses.
 func redactError(err error, hidden secrets) error {
 	if err == nil || len(hidden) == 0 {
 		return err
@@ -78,16 +80,17 @@ func redactError(err error, hidden secrets) error {
 
 const (
 	stripped = "***stripped***"
-	// minSecret is the minimum length of a value that is replaced. Replacing each "1" or "no" would make errors
-	// unreadable.
+	// minSecret is the minimum length of a value that is replaced. Replacing each "1" or "no" would
+	// make errors unreadable.
 	minSecret = 4
-	// minPart is the minimum length of a part of a value: a line, a string in JSON, or base64.
+	// minPart is the minimum length at which a line or a JSON string of a value is replaced on its
+	// own, and at which the base64 form of a text is replaced.
 	minPart = 8
 	// maxDecoded is the maximum number of nested escapes that are decoded.
 	maxDecoded = 3
 )
 
-// secretHolder is a request with secrets. Those of any other would reach logs and events.
+// secretHolder is a CSI request with secrets. Secrets in any other request would reach logs and events.
 type secretHolder interface{ GetSecrets() map[string]string }
 
 var (
@@ -98,8 +101,8 @@ var (
 // secrets are byte sequences to remove from texts.
 type secrets [][]byte
 
-// secretsOf returns the values of the secrets in req, their lines, the strings of values in JSON, and the base64 of all
-// these.
+// secretsOf returns the forms in which a driver might quote the secrets of req: their values, the
+// lines and JSON strings within those, and the URL and base64 encodings of all these.
 func secretsOf(req any) secrets {
 	holder, ok := req.(secretHolder)
 	if !ok {
@@ -122,8 +125,9 @@ func secretsOf(req any) secrets {
 	return all
 }
 
-// withURLForms returns the text, and how the query and the path of a URL spell it. Decoding alone would miss those
-// forms after a broken escape such as "%4", which takes their first characters for its own.
+// withURLForms returns the text, along with its spellings in the query and in the path of a URL.
+// Decoding alone would miss those after a broken escape such as "%4", because their first
+// characters would be read as the rest of that escape.
 func withURLForms(text string) [][]byte {
 	var forms [][]byte
 	for _, form := range slices.Compact([]string{text, url.PathEscape(text), url.QueryEscape(text)}) {
@@ -132,7 +136,8 @@ func withURLForms(text string) [][]byte {
 	return forms
 }
 
-// partsOf returns the parts of a secret that an error may quote: its lines or, for JSON, its strings and their lines.
+// partsOf returns what an error may quote of a secret: its lines or, for JSON, its strings and
+// their lines.
 func partsOf(secret string) []string {
 	var document any
 	if json.Unmarshal([]byte(secret), &document) == nil {
@@ -167,24 +172,29 @@ func stringsIn(document any) []string {
 	return all
 }
 
-// base64Of returns what the base64 of a longer text that contains part may contain, for each of the three alignments of
-// part and for both alphabets.
+// base64Of returns the ways in which part can appear in the base64 encoding of a longer text. There
+// is one for each of the three alignments of part, in each of the two alphabets.
 func base64Of(part string) [][]byte {
 	var all [][]byte
 	for offset := range 3 {
 		bits := 8 * (offset + len(part))
 		for _, encoding := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {
 			text := encoding.EncodeToString(append(make([]byte, offset), part...))
-			all = append(all, []byte(text[(8*offset+5)/6:bits/6])) // without the characters that also encode adjacent bytes
+			// A character encodes six bits. Leave out those that also depend on the adjacent bytes.
+			all = append(all, []byte(text[(8*offset+5)/6:bits/6]))
 		}
 	}
 	return all
 }
 
 // span is the part text[from:to] of a text.
-type span struct{ from, to int }
+type span struct {
+	from int
+	to   int
+}
 
-// redact replaces the secrets in text, also where they are escaped as in Go, C, JSON or a URL, up to maxDecoded times.
+// redact replaces the secrets in text, even where they are escaped as in Go, C, JSON or a URL, up
+// to maxDecoded levels deep.
 func (s secrets) redact(text string) string {
 	var found []span
 	notDecoded(text).each(maxDecoded, func(form decoded) {
@@ -195,23 +205,25 @@ func (s secrets) redact(text string) string {
 	if len(found) == 0 {
 		return text
 	}
+
 	slices.SortFunc(found, func(a, b span) int { return a.from - b.from })
 	var out strings.Builder
 	end := 0
-	for i, f := range found {
-		if i == 0 || f.from > end { // adjacent and overlapping spans are replaced together
-			out.WriteString(text[end:f.from] + stripped)
+	for i, match := range found {
+		if i == 0 || match.from > end { // Adjacent and overlapping matches are replaced together.
+			out.WriteString(text[end:match.from] + stripped)
 		}
-		end = max(end, f.to)
+		end = max(end, match.to)
 	}
 	out.WriteString(text[end:])
 	return out.String()
 }
 
-// decoded is a text with some escapes decoded. from has the offset in the original text of each byte and of the end.
+// decoded is a text in which some escapes have been decoded.
 type decoded struct {
 	text []byte
-	from []int32
+	// offsets has the position in the original text of each byte of text, and of its end.
+	offsets []int32
 }
 
 // find returns where the original text contains the secret.
@@ -223,27 +235,27 @@ func (d decoded) find(secret []byte) []span {
 			return found
 		}
 		at += next
-		found = append(found, span{int(d.from[at]), int(d.from[at+len(secret)])})
+		found = append(found, span{int(d.offsets[at]), int(d.offsets[at+len(secret)])})
 	}
 }
 
 func notDecoded(text string) decoded {
-	plain := decoded{text: []byte(text), from: make([]int32, len(text)+1)}
-	for i := range plain.from {
-		plain.from[i] = int32(i)
+	plain := decoded{text: []byte(text), offsets: make([]int32, len(text)+1)}
+	for i := range plain.offsets {
+		plain.offsets[i] = int32(i)
 	}
 	return plain
 }
 
-// each calls visit with the text and with all results of decoding it up to depth times. It keeps at most depth results
-// in memory.
+// each calls visit with the text and with all results of decoding it up to depth times. It keeps at
+// most depth results in memory.
 func (d decoded) each(depth int, visit func(decoded)) {
 	visit(d)
 	if depth == 0 {
 		return
 	}
 	for _, way := range []struct {
-		mark   byte // in all escapes
+		mark   byte // A text without this byte isn't decoded in this way.
 		decode unescape
 	}{{'\\', backslash}, {'%', percent}, {'+', query}} {
 		if bytes.IndexByte(d.text, way.mark) < 0 {
@@ -256,26 +268,26 @@ func (d decoded) each(depth int, visit func(decoded)) {
 }
 
 // decode decodes all escapes of one kind.
-func (d decoded) decode(one unescape) decoded {
-	next := decoded{text: make([]byte, 0, len(d.text)), from: make([]int32, 0, len(d.from))}
+func (d decoded) decode(unescapeOne unescape) decoded {
+	next := decoded{text: make([]byte, 0, len(d.text)), offsets: make([]int32, 0, len(d.offsets))}
 	for at := 0; at < len(d.text); {
-		value, length := one(d.text[at:])
+		value, length := unescapeOne(d.text[at:])
 		if length == 0 {
 			value = d.text[at : at+1]
 			length = 1
 		}
 		for range value {
-			next.from = append(next.from, d.from[at])
+			next.offsets = append(next.offsets, d.offsets[at])
 		}
 		next.text = append(next.text, value...)
 		at += length
 	}
-	next.from = append(next.from, d.from[len(d.text)])
+	next.offsets = append(next.offsets, d.offsets[len(d.text)])
 	return next
 }
 
-// unescape decodes an escape at the start of a text. It returns the decoded bytes and the length of the escape, zero
-// for none.
+// unescape decodes an escape at the start of a text. It returns the decoded bytes and the length of
+// the escape, which is zero if the text doesn't start with one.
 type unescape func(text []byte) (value []byte, length int)
 
 // maxEscape is the length of the longest escape: a surrogate pair in JSON.
@@ -284,7 +296,7 @@ const maxEscape = 12
 // backslash decodes the escapes of strings in Go, C and JSON.
 func backslash(text []byte) (value []byte, length int) {
 	escape := string(text[:min(len(text), maxEscape)])
-	if strings.HasPrefix(escape, `\/`) { // only in JSON
+	if strings.HasPrefix(escape, `\/`) { // Only JSON has this escape.
 		return []byte("/"), 2
 	}
 	if high, ok := hexAfter(`\u`, escape, 4); ok && utf16.IsSurrogate(high) {
@@ -293,10 +305,11 @@ func backslash(text []byte) (value []byte, length int) {
 		}
 		return utf8.AppendRune(nil, high), 6
 	}
+
 	for _, quote := range []byte{'"', '\''} {
 		char, multibyte, rest, err := strconv.UnquoteChar(escape, quote)
 		switch {
-		case err != nil || escape[0] != '\\':
+		case err != nil || escape[0] != '\\': // This is no escape, at least within this kind of quote.
 		case multibyte:
 			return utf8.AppendRune(nil, char), len(escape) - len(rest)
 		default:

@@ -8,54 +8,58 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Ready reports whether the driver is connected and identified.
+// Ready reports whether the CSI driver is connected, and its name and capabilities have been read.
 func (d *Driver) Ready() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.back == nil && d.link.alive()
+	return d.reconnected == nil && d.link.alive()
 }
 
-// Away returns when Supervise noticed the loss of the driver, and why the last attempt to connect failed, nil if none has failed yet. The
-// time is zero while the driver is connected.
+// Away returns when Supervise noticed the loss of the driver, and why the last attempt to reconnect
+// failed. The error is nil until an attempt has failed. The time is zero while the driver is connected.
 func (d *Driver) Away() (since time.Time, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.back == nil {
+	if d.reconnected == nil {
 		return time.Time{}, nil
 	}
 	return d.wait.began, d.wait.latest()
 }
 
-// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. It is a loop.Config.Gate.
+// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. Controllers
+// use it as their loop.Config.Gate, so that their workers pause while the driver is away.
 func (d *Driver) Gate(ctx context.Context) error {
 	for {
 		d.mu.Lock()
-		back := d.back
+		reconnected := d.reconnected
 		d.mu.Unlock()
-		if back == nil {
+		if reconnected == nil {
 			return nil
 		}
 		select {
-		case <-back:
+		case <-reconnected:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// OnReconnect registers a function that is called whenever a lost driver is connected again, just before Gate opens. The
-// function must not block.
+// OnReconnect registers a function that is called whenever a lost driver is connected again, just
+// before Gate unblocks. The function must not block.
 func (d *Driver) OnReconnect(f func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.onReconnect = append(d.onReconnect, f)
 }
 
-// Supervise connects again whenever the connection is lost. Gate blocks until the driver is ready and has the same identity as
-// before. Supervise returns nil when ctx ends. It returns an error if the identity has changed, after a permanent error, and when
-// it gives up after Config.AwayLimit; Gate then continues to block. The end of ctx does not cancel calls.
+// Supervise reconnects whenever the connection is lost. Meanwhile Gate blocks, until the driver is
+// ready and has the same identity as before.
+//
+// Supervise returns nil when ctx ends, which does not cancel any calls. It returns an error if the
+// identity has changed, after a permanent error, and when it gives up after Config.AwayLimit. Gate
+// then continues to block.
 func (d *Driver) Supervise(ctx context.Context) error {
-	for d.link.lost(ctx) {
+	for d.link.awaitLoss(ctx) {
 		if err := d.reconnect(ctx); err != nil {
 			if ctx.Err() != nil {
 				return nil //nolint:nilerr // the caller ended the wait
@@ -69,10 +73,11 @@ func (d *Driver) Supervise(ctx context.Context) error {
 // reconnect waits until the driver is connected again.
 func (d *Driver) reconnect(ctx context.Context) error {
 	logger := klog.FromContext(ctx)
-	logger.Error(nil, "Lost the connection to the CSI driver, waiting for it to return", "driver", d.identity.Name, "address", d.cfg.Address)
+	logger.Error(nil, "Lost the connection to the CSI driver, waiting for it to return",
+		"driver", d.identity.Name, "address", d.cfg.Address)
 	wait := newWaitReporter(d.cfg.Address)
 	d.mu.Lock()
-	d.back = make(chan struct{})
+	d.reconnected = make(chan struct{})
 	d.wait = wait
 	d.link.retire()
 	d.mu.Unlock()
@@ -81,7 +86,7 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	limited, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	if d.cfg.AwayLimit > 0 {
-		go d.limit(limited, giveUp)
+		go d.enforceAwayLimit(limited, giveUp)
 	}
 	l, identity, err := d.establish(limited, wait)
 	if err != nil {
@@ -91,24 +96,26 @@ func (d *Driver) reconnect(ctx context.Context) error {
 		l.retire()
 		return fmt.Errorf("the CSI driver at %q came back changed: %w", d.cfg.Address, err)
 	}
+
 	d.mu.Lock()
 	listeners := d.onReconnect
 	d.mu.Unlock()
 	for _, notify := range listeners {
 		notify()
 	}
+
 	d.mu.Lock()
 	d.link = l
-	close(d.back)
-	d.back = nil
+	close(d.reconnected)
+	d.reconnected = nil
 	d.mu.Unlock()
 	d.cfg.Metrics.setConnected(true)
 	logger.Info("The CSI driver is back", "driver", identity.Name, "address", d.cfg.Address, "away", wait.waited())
 	return nil
 }
 
-// limit calls giveUp after Config.AwayLimit, if Config.MayGiveUp allows it then.
-func (d *Driver) limit(ctx context.Context, giveUp context.CancelCauseFunc) {
+// enforceAwayLimit asks Config.MayGiveUp after each Config.AwayLimit, and calls giveUp once it agrees.
+func (d *Driver) enforceAwayLimit(ctx context.Context, giveUp context.CancelCauseFunc) {
 	ticker := time.NewTicker(d.cfg.AwayLimit)
 	defer ticker.Stop()
 	for {

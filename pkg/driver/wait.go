@@ -16,28 +16,28 @@ import (
 )
 
 var (
-	// errNotYet means that the driver is connected but not ready.
-	errNotYet = errors.New("the CSI driver is not ready")
+	// errNotReady means that the CSI driver is connected, but its Probe doesn't report it as ready.
+	errNotReady = errors.New("the CSI driver is not ready")
 	// errRestarted means that the connection was lost before the driver was identified.
 	errRestarted = errors.New("the CSI driver closed the connection before it was identified")
 )
 
 const (
-	// reportInterval is the minimum interval of log lines while waiting.
+	// reportInterval is the minimum time between two log lines about the same wait.
 	reportInterval = 10 * time.Second
 	// firstRedial and maxRedial bound the exponential backoff between attempts to connect.
 	firstRedial = 50 * time.Millisecond
 	maxRedial   = time.Second
 )
 
-// waitReporter logs a wait for the driver and keeps its reason.
+// waitReporter logs why the sidecar is still waiting for the driver, and keeps the latest reason.
 type waitReporter struct {
 	address string
 	began   time.Time
 	log     rate.Sometimes
 
-	mu     sync.Mutex
-	reason error // of the last failed attempt, nil before the first
+	mu         sync.Mutex
+	lastReason error
 }
 
 func newWaitReporter(address string) *waitReporter {
@@ -47,7 +47,7 @@ func newWaitReporter(address string) *waitReporter {
 // report stores the reason of a failed attempt, and logs it at a limited rate.
 func (w *waitReporter) report(ctx context.Context, reason error) {
 	w.mu.Lock()
-	w.reason = reason
+	w.lastReason = reason
 	w.mu.Unlock()
 	w.log.Do(func() {
 		klog.FromContext(ctx).Info("Waiting for the CSI driver",
@@ -68,14 +68,14 @@ func (w *waitReporter) ended(ctx context.Context) error {
 	return err
 }
 
-// latest returns the last reason with its hint, nil before the first report. Safe for concurrent use.
+// latest returns the last reason with its hint, or nil before the first. It is safe for concurrent use.
 func (w *waitReporter) latest() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.reason == nil {
+	if w.lastReason == nil {
 		return nil
 	}
-	return fmt.Errorf("%w (%s)", w.reason, hint(w.reason))
+	return fmt.Errorf("%w (%s)", w.lastReason, hint(w.lastReason))
 }
 
 // hint returns what an operator should check.
@@ -89,15 +89,15 @@ func hint(reason error) string {
 		return "the driver container must create this socket with permissions for the user of this container"
 	case errors.Is(reason, errNoGRPC):
 		return "the driver container must serve CSI over gRPC on this socket"
-	case errors.Is(reason, errNotYet), notYet(reason):
+	case errors.Is(reason, errNotReady), isTemporary(reason):
 		return "the driver container is running but not ready; see its log"
 	default:
 		return "the driver container must create this socket and listen on it; see its log"
 	}
 }
 
-// notYet reports whether the error of a call is temporary.
-func notYet(err error) bool {
+// isTemporary reports whether the gRPC code of err means that the same call may succeed later.
+func isTemporary(err error) bool {
 	switch status.Code(err) { //nolint:exhaustive // all others are permanent
 	case codes.Unavailable, codes.Aborted, codes.ResourceExhausted, codes.DeadlineExceeded:
 		return true
