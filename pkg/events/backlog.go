@@ -9,7 +9,8 @@ import (
 	"k8s.io/client-go/tools/record"
 )
 
-// Limits of the queued events and of the bytes of their messages. One object can take only a part of the whole.
+// These constants limit the events that wait to be written to the API server, by number and by the
+// size of their messages. A single object can take only a part of the total.
 const (
 	maxEvents       = 20_000
 	maxBytes        = 8 << 20
@@ -17,18 +18,20 @@ const (
 	maxObjectBytes  = maxBytes / 16
 )
 
-// backlog has the events that are not written yet, by object. It may be used concurrently.
+// backlog has the unwritten events, grouped by their involved object. It is safe for concurrent use.
 type backlog struct {
-	mu      sync.Mutex
-	objects map[objectKey]*objectEvents
-	events  int
-	bytes   int
-	emptied chan struct{} // closed with the removal of the last event; nil without events
+	mu           sync.Mutex
+	objects      map[objectKey]*objectEvents
+	eventCount   int
+	messageBytes int
+	// emptied is closed when the last event is removed. It is nil while the backlog is empty.
+	emptied chan struct{}
 }
 
 type objectKey struct {
-	uid             types.UID
-	namespace, name string
+	uid       types.UID
+	namespace string
+	name      string
 }
 
 func keyOf(event *corev1.Event) objectKey {
@@ -36,47 +39,57 @@ func keyOf(event *corev1.Event) objectKey {
 	return objectKey{uid: object.UID, namespace: object.Namespace, name: object.Name}
 }
 
+// objectEvents has the unwritten events of one object, oldest first.
 type objectEvents struct {
-	events []*pending // the oldest first
-	bytes  int
+	events       []*pending
+	messageBytes int
 }
 
-// pending is an event with the state of its attempts. Only the worker that has its object may change it.
+// pending is an event with the state of the attempts to write it. Once it is in the backlog, only
+// the worker that is handling its object may change it.
 type pending struct {
-	event      *corev1.Event
-	replaced   int32                        // the number of held repeats that this one stands for, besides itself
-	isFirst    bool                         // it is the first of its kind, which the spam filter must not drop
-	correlated *record.EventCorrelateResult // nil before the first attempt
-	tries      int
-	responses  int64 // Writer.responses at the last attempt
+	event *corev1.Event
+	// replaced is the number of earlier repeats that were held back, and that this event stands for.
+	replaced int32
+	// isFirst means that the event repeats no recent one, so the spam filter must not drop it.
+	isFirst bool
+	// correlated is the result of client-go's correlator, kept from the first attempt for retries.
+	correlated *record.EventCorrelateResult
+	// tries is the number of failed attempts that count toward maxTries.
+	tries int
+	// responses is the value that Writer.responses had at the last attempt.
+	responses int64
 }
 
-// add returns the position of the event among those of its object, from 1; 0 if there is no room for it.
+// add appends the event and returns its position among those of its object, counting from 1. It
+// returns 0 if there is no room for it.
 func (b *backlog) add(p *pending) (position int) {
 	event := p.event
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	size := len(event.Message)
-	if b.events >= maxEvents || b.bytes+size > maxBytes {
+	if b.eventCount >= maxEvents || b.messageBytes+size > maxBytes {
 		return 0
 	}
 	key := keyOf(event)
-	o := b.objects[key]
-	if o == nil {
-		o = &objectEvents{}
+	object := b.objects[key]
+	if object == nil {
+		object = &objectEvents{}
 	}
-	if len(o.events) >= maxObjectEvents || o.bytes+size > maxObjectBytes {
+	if len(object.events) >= maxObjectEvents || object.messageBytes+size > maxObjectBytes {
 		return 0
 	}
-	if b.events == 0 {
+
+	if b.eventCount == 0 {
 		b.emptied = make(chan struct{})
 	}
-	o.events = append(o.events, p)
-	o.bytes += size
-	b.objects[key] = o
-	b.events++
-	b.bytes += size
-	return len(o.events)
+	object.events = append(object.events, p)
+	object.messageBytes += size
+	b.objects[key] = object
+	b.eventCount++
+	b.messageBytes += size
+	return len(object.events)
 }
 
 // oldest returns the oldest event of an object, which must have one.
@@ -86,33 +99,33 @@ func (b *backlog) oldest(key objectKey) *pending {
 	return b.objects[key].events[0]
 }
 
-// removeOldest removes what oldest returns, and returns how many events the object has left.
+// removeOldest removes the oldest event of an object, and returns how many the object has left.
 func (b *backlog) removeOldest(key objectKey) (left int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	o := b.objects[key]
-	size := len(o.events[0].event.Message)
-	o.events = slices.Delete(o.events, 0, 1)
-	o.bytes -= size
-	if len(o.events) == 0 {
+	object := b.objects[key]
+	size := len(object.events[0].event.Message)
+	object.events = slices.Delete(object.events, 0, 1)
+	object.messageBytes -= size
+	if len(object.events) == 0 {
 		delete(b.objects, key)
 	}
-	b.events--
-	b.bytes -= size
-	if b.events == 0 {
+	b.eventCount--
+	b.messageBytes -= size
+	if b.eventCount == 0 {
 		close(b.emptied)
 		b.emptied = nil
 	}
-	return len(o.events)
+	return len(object.events)
 }
 
 func (b *backlog) len() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.events
+	return b.eventCount
 }
 
-// whenEmptied returns a channel that is closed when no event is left; nil if none is left now.
+// whenEmptied returns a channel that is closed when no event is left, or nil if none is left now.
 func (b *backlog) whenEmptied() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -15,22 +15,24 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Component returns the source component of the events on claims and PersistentVolumes: <driver>_<hostname>_<uuid>. The
-// UUID is derived from the other two, so that a restarted process increases the count of existing events.
+// Component returns the source component of the events on claims and PersistentVolumes, in the form
+// <driver>_<hostname>_<uuid>. The UUID is derived from the other two, so that a restarted process
+// increases the count of existing events.
 func Component(driver, hostname string) string {
 	sum := sha256.Sum256([]byte(driver + "\x00" + hostname))
 	id := sum[:16]
-	id[6] = id[6]&0x0f | 0x80 // version 8: custom
-	id[8] = id[8]&0x3f | 0x80
+	id[6] = id[6]&0x0f | 0x80 // This sets UUID version 8, which is for custom formats.
+	id[8] = id[8]&0x3f | 0x80 // This sets the standard UUID variant.
 	return fmt.Sprintf("%s_%s_%x-%x-%x-%x-%x", driver, hostname, id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
-// componentRecorder records events of one component, with messages of at most 1 KiB of valid UTF-8. Its methods do not
-// block and may be called concurrently.
+// componentRecorder implements client-go's record.EventRecorder for one source component. It cuts
+// messages to 1 KiB of valid UTF-8. Its methods do not block and may be called concurrently.
 type componentRecorder struct {
 	writer    *Writer
 	component string
-	log       bool // also log each event
+	// log means that each event is also logged.
+	log bool
 }
 
 // Recorder returns a recorder whose events have this source component. It also logs each event.
@@ -38,7 +40,8 @@ func (w *Writer) Recorder(component string) record.EventRecorder {
 	return &componentRecorder{writer: w, component: component, log: true}
 }
 
-// QuietRecorder is Recorder without the log lines; for events of leader election, which logs the same itself.
+// QuietRecorder is like Recorder, but doesn't log the events. It is meant for leader election,
+// which logs the same information itself.
 func (w *Writer) QuietRecorder(component string) record.EventRecorder {
 	return &componentRecorder{writer: w, component: component}
 }
@@ -70,10 +73,13 @@ func (r *componentRecorder) AnnotatedEventf(
 		logger.Error(nil, "Cannot record event: unknown type", "type", eventType, "reason", reason)
 		return
 	}
+
 	now := metav1.Now()
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Namespace: cmp.Or(ref.Namespace, metav1.NamespaceDefault),
-			Annotations: annotations},
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace:   cmp.Or(ref.Namespace, metav1.NamespaceDefault),
+			Annotations: annotations,
+		},
 		InvolvedObject:      *ref,
 		Reason:              reason,
 		Message:             message,
@@ -85,6 +91,7 @@ func (r *componentRecorder) AnnotatedEventf(
 		ReportingController: r.component,
 	}
 	event.Name = eventName(event, message)
+
 	if r.log {
 		logger.Info("Event occurred", "object", klog.KRef(ref.Namespace, ref.Name), "fieldPath", ref.FieldPath,
 			"kind", ref.Kind, "apiVersion", ref.APIVersion, "type", eventType, "reason", reason, "message", message)

@@ -1,3 +1,4 @@
-// Package events records events and writes them to the API server. Controllers give theirs to a Recorder, which drops
-// repeated ones with --quiet-events. A Writer queues and sends them, so that no caller waits for the API server.
+// Package events records Kubernetes events and writes them to the API server. Controllers pass
+// their events to a Recorder, which drops repeated ones if --quiet-events is set. A Writer queues
+// and sends them, so that no caller waits for the API server.
 package events

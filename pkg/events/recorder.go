@@ -14,63 +14,80 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// progressAfter is the delay of the event that a claim is still being provisioned.
+// progressAfter is how long the provisioning of a claim may take with --quiet-events before an
+// event reports that it is still in progress.
 const progressAfter = time.Minute
 
-// Object is a claim, a PersistentVolume or the Lease of an operation.
+// Object is what an event is about: a claim, a PersistentVolume, or the Lease that records a
+// claim's CreateVolume request.
 type Object interface {
 	runtime.Object
 	GetUID() types.UID
 }
 
-// Progress returns the claim if it is still being provisioned, else nil, and whether a CreateVolume call is running.
+// Progress returns the claim with this UID if it is still being provisioned, and otherwise nil. It
+// also reports whether a CreateVolume call is running.
 type Progress func(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool)
 
-// Recorder records events. It is safe for concurrent use.
+// Recorder records the events of the controllers, and can drop those that only repeat the previous
+// one. It is safe for concurrent use.
 type Recorder struct {
-	driver, provisioner record.EventRecorder
-	progress            Progress // nil without DropRepeated
+	driver      record.EventRecorder
+	provisioner record.EventRecorder
+	// progress is nil unless DropRepeated was called.
+	progress Progress
 
-	mu      sync.Mutex
-	last    map[types.UID]*lastEvents // empty without DropRepeated
+	mu sync.Mutex
+	// last stays empty unless DropRepeated was called.
+	last    map[types.UID]*lastEvents
 	stopped bool
 }
 
-// lastEvents are the last events of an object.
+// lastEvents is what a Recorder remembers about an object in order to recognize repeated events.
 type lastEvents struct {
-	begun, progress    bool        // whether the events about the first attempt and about the progress were recorded
-	failure, secondary string      // messages
-	timer              *time.Timer // for the event about the progress; nil if it is not running
+	// begun means that the start of the first attempt was recorded.
+	begun bool
+	// progressReported means that an event has reported that provisioning is still in progress.
+	progressReported bool
+	// failure is the message of the last warning that wasn't secondary.
+	failure string
+	// secondary is the message of the last warning about an attempt that continued.
+	secondary string
+	// timer triggers the progress event. It is nil unless it is running.
+	timer *time.Timer
 }
 
-// NewRecorder returns a Recorder for all events. driver has the component of the driver, provisioner the component external-provisioner.
+// NewRecorder returns a Recorder that records all events. Those with FromProvisioner go to
+// provisioner, whose source component is external-provisioner, and the others go to driver.
 func NewRecorder(driver, provisioner record.EventRecorder) *Recorder {
 	return &Recorder{driver: driver, provisioner: provisioner, last: map[types.UID]*lastEvents{}}
 }
 
-// DropRepeated makes Record drop events that repeat the last one of their object (--quiet-events). If the provisioning of a claim takes more
-// than a minute, one event reports its progress. It must be called before Record.
+// DropRepeated makes Record drop events that repeat the last one of their object (--quiet-events).
+// If the provisioning of a claim takes more than a minute, one event reports its progress.
+// DropRepeated must be called before Record.
 func (r *Recorder) DropRepeated(progress Progress) { r.progress = progress }
 
 // Record records the event. A long message is truncated.
-func (r *Recorder) Record(object Object, e provisioning.Event) {
-	e.Message = fit(e.Message)
-	if r.progress == nil || r.isNew(object.GetUID(), e) {
-		r.record(object, e)
+func (r *Recorder) Record(object Object, event provisioning.Event) {
+	event.Message = fit(event.Message)
+	if r.progress == nil || r.isNew(object.GetUID(), event) {
+		r.record(object, event)
 	}
 }
 
-func (r *Recorder) record(object Object, e provisioning.Event) {
+func (r *Recorder) record(object Object, event provisioning.Event) {
 	recorder := r.driver
-	if e.FromProvisioner {
+	if event.FromProvisioner {
 		recorder = r.provisioner
 	}
-	recorder.Event(object, e.Type, e.Reason, e.Message)
+	recorder.Event(object, event.Type, event.Reason, event.Message)
 }
 
-// isNew reports whether the event starts the first attempt, differs from the last failure, or is neither an attempt nor a failure.
-func (r *Recorder) isNew(uid types.UID, e provisioning.Event) bool {
-	if !e.BeginsAttempt && e.Type != corev1.EventTypeWarning {
+// isNew reports whether the event is worth recording, and remembers it. It is not if it starts an
+// attempt other than the first, or if it is a warning with the same message as the last one.
+func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
+	if !event.BeginsAttempt && event.Type != corev1.EventTypeWarning {
 		return true
 	}
 	r.mu.Lock()
@@ -80,40 +97,45 @@ func (r *Recorder) isNew(uid types.UID, e provisioning.Event) bool {
 		last = &lastEvents{}
 		r.last[uid] = last
 	}
-	if e.BeginsAttempt {
-		if last.timer == nil && !last.progress && !r.stopped {
+
+	if event.BeginsAttempt {
+		if last.timer == nil && !last.progressReported && !r.stopped {
 			last.timer = time.AfterFunc(progressAfter, func() {
-				loop.GuardFunc(context.Background(), "quiet events", func() { r.reportProgress(uid, last) }) //nolint:forbidigo // a timer has no context
+				//nolint:forbidigo // A timer has no context.
+				loop.GuardFunc(context.Background(), "quiet events", func() { r.reportProgress(uid, last) })
 			})
 		}
 		repeated := last.begun
 		last.begun = true
 		return !repeated
 	}
+
 	message := &last.failure
-	if e.Secondary {
+	if event.Secondary {
 		message = &last.secondary
 	}
-	repeated := *message == e.Message
-	*message = e.Message
+	repeated := *message == event.Message
+	*message = event.Message
 	return !repeated
 }
 
-// reportProgress records that the claim is still being provisioned. If it is not, the next attempt starts the timer again.
+// reportProgress records that the claim is still being provisioned. If it is not, nothing is
+// recorded, and the next attempt starts the timer again.
 func (r *Recorder) reportProgress(uid types.UID, last *lastEvents) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.last[uid] != last || last.timer == nil {
-		return // Forget or Stop was called
+		return // Forget or Stop was called.
 	}
 	last.timer = nil
 	if claim, calling := r.progress(uid); claim != nil {
-		last.progress = true
+		last.progressReported = true
 		r.record(claim, provisioning.EventInProgress(claim, progressAfter, last.failure, calling))
 	}
 }
 
-// Forget removes the last events of an object from memory. It must be called when the object is deleted or needs no more events.
+// Forget removes the last events of an object from memory. It must be called when the object is
+// deleted or needs no more events.
 func (r *Recorder) Forget(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -123,7 +145,7 @@ func (r *Recorder) Forget(uid types.UID) {
 	}
 }
 
-// Stop prevents events about the progress. Record can still be called.
+// Stop prevents any further progress events. Record can still be called.
 func (r *Recorder) Stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,40 +16,45 @@ import (
 )
 
 const (
-	// repeatQPS and repeatBurst limit the repeated events of all objects together. The spam filter of
-	// client-go counts for each object, so it lets thousands of failing claims overload etcd.
+	// repeatQPS and repeatBurst limit the rate at which repeated events are written, for all
+	// objects together. client-go's spam filter counts for each object, so it lets thousands of
+	// failing claims overload etcd.
 	repeatQPS   = 5
 	repeatBurst = 25
 	// An event bypasses that limit between minRefresh and maxRefresh after its last write. The API
-	// server removes it after an hour, and status and explain need it to name the cause of a failure.
+	// server removes an event after an hour, and the kubectl plugin's status and explain commands
+	// need it to name the cause of a failure.
 	minRefresh = 20 * time.Minute
 	maxRefresh = 40*time.Minute - refreshEvery
 	// refreshEvery is the time between two searches for such events.
 	refreshEvery = time.Minute
-	// maxKinds bounds the memory for an object whose messages keep changing. Only the spam filter
-	// limits further kinds.
+	// maxKinds limits the kinds of event that are remembered for an object whose messages keep
+	// changing. Events of further kinds are limited only by the spam filter.
 	maxKinds = 16
 )
 
-// repeats passes the first event of each kind on a claim, PersistentVolume or Lease on to the backlog,
-// and holds back the repeats that exceed a shared rate. It may be used concurrently.
+// repeats limits the rate of repeated events on claims, PersistentVolumes and Leases. Events that
+// say the same are of one kind. The first of each kind goes straight to the Writer's backlog, and
+// repeats that exceed the shared rate are held back. It is safe for concurrent use.
 type repeats struct {
 	// enqueue adds an event to the backlog, and reports whether that had room for it.
 	enqueue func(*pending) bool
 	limiter flowcontrol.RateLimiter
-	// turns has the objects with held events.
+	// turns queues the objects that have held events, so that they take turns at the shared rate.
 	turns workqueue.TypedInterface[objectKey]
 	seed  maphash.Seed
 
-	mu      sync.Mutex
-	objects map[objectKey][]*kind // the one that was written longest ago first
+	mu sync.Mutex
+	// objects has the kinds of each object, starting with the one that was written longest ago.
+	objects map[objectKey][]*kind
 }
 
 // kind is a series of an object's events that say the same.
 type kind struct {
-	hash      uint64
+	hash uint64
+	// refreshAt is the time from which an event of this kind bypasses the rate limit.
 	refreshAt time.Time
-	// held is the latest repeat that waits for its turn, and counts the earlier ones; nil for none.
+	// held is the latest repeat that waits for its turn, or nil. It includes the count of earlier ones.
 	held *pending
 }
 
@@ -96,9 +101,9 @@ func (r *repeats) hashOf(event *corev1.Event) uint64 {
 
 // add enqueues the event, or holds it.
 func (r *repeats) add(event *corev1.Event) {
-	p := &pending{event: event}
+	entry := &pending{event: event}
 	if !isOfRetriedObject(event) {
-		r.enqueue(p)
+		r.enqueue(entry)
 		return
 	}
 
@@ -115,21 +120,22 @@ func (r *repeats) add(event *corev1.Event) {
 	}
 
 	switch {
-	case isSuccess(event.Reason): // A failure that was written after this event would mislead.
+	case isSuccess(event.Reason):
+		// Drop the held events, because a failure that was written after the success would mislead.
 		delete(r.objects, key)
-		p.isFirst = true
-		r.enqueue(p)
+		entry.isFirst = true
+		r.enqueue(entry)
 	case i >= 0:
-		r.addRepeat(key, kinds[i], p)
+		r.addRepeat(key, kinds[i], entry)
 	default:
-		p.isFirst = len(kinds) < maxKinds
-		r.enqueueAs(key, &kind{hash: hash}, p)
+		entry.isFirst = len(kinds) < maxKinds
+		r.enqueueAs(key, &kind{hash: hash}, entry)
 	}
 }
 
-// isOfRetriedObject reports whether thousands of objects may repeat such an event in an outage. Other
-// events, such as the reports on the sidecar's pod, can be about different volumes even if they differ
-// only in digits.
+// isOfRetriedObject reports whether the event is of a sort that thousands of objects may repeat in
+// an outage. Other events, such as the warnings on the sidecar's pod that ask an administrator to
+// look for a volume, can be about different volumes even if they differ only in digits.
 func isOfRetriedObject(event *corev1.Event) bool {
 	switch event.InvolvedObject.Kind {
 	case "PersistentVolumeClaim", "PersistentVolume":
@@ -140,7 +146,7 @@ func isOfRetriedObject(event *corev1.Event) bool {
 	return false
 }
 
-// addRepeat enqueues the repeat if the rate allows it, and otherwise holds it. mu is held.
+// addRepeat enqueues the repeat if the rate allows it, and otherwise holds it. The caller must hold mu.
 func (r *repeats) addRepeat(key objectKey, k *kind, p *pending) {
 	objectWaits := slices.ContainsFunc(r.objects[key], isHeld)
 	if k.held != nil {
@@ -158,7 +164,7 @@ func (r *repeats) addRepeat(key objectKey, k *kind, p *pending) {
 	}
 }
 
-// release enqueues the held event. mu is held.
+// release enqueues the held event. The caller must hold mu.
 func (r *repeats) release(key objectKey, k *kind) {
 	held := k.held
 	k.held = nil
@@ -167,10 +173,10 @@ func (r *repeats) release(key objectKey, k *kind) {
 }
 
 // enqueueAs enqueues the event, and remembers its kind as the latest of the object. If the backlog is
-// full, the next event of that kind counts as a first one instead. mu is held.
+// full, the kind isn't remembered, so its next event counts as a first one. The caller must hold mu.
 func (r *repeats) enqueueAs(key objectKey, k *kind, p *pending) {
 	if enqueued := r.enqueue(p); enqueued && len(r.objects[key]) < maxKinds {
-		// The time is random, or the events of an outage would all be due together.
+		// The time is random so that the events of an outage aren't all refreshed together.
 		k.refreshAt = time.Now().Add(jitter.Around(minRefresh, minRefresh, maxRefresh))
 		r.objects[key] = append(r.objects[key], k)
 	}

@@ -20,15 +20,16 @@ import (
 )
 
 const (
-	// correlatorCacheSize is the size of the caches of the correlator, as in client-go.
+	// correlatorCacheSize is the size of the caches of client-go's event correlator, which counts
+	// repeated events and combines similar ones. It equals client-go's default.
 	correlatorCacheSize = 4096
 	// spamBurst and spamQPS limit the events of one object, source and type, as in client-go.
 	spamBurst = 25
 	spamQPS   = 1.0 / 300
-	// reasonSucceeded is that of the last event of a claim. The correlator would keep a kilobyte for each, and push out
-	// the events that do repeat.
+	// reasonSucceeded is the reason of a claim's last event. Such events bypass the correlator,
+	// which would keep a kilobyte for each and evict the events that do repeat.
 	reasonSucceeded = "ProvisioningSucceeded"
-	// reasonProvisioning is that of the event with which each attempt begins.
+	// reasonProvisioning is the reason of the event with which each attempt begins.
 	reasonProvisioning = "Provisioning"
 )
 
@@ -39,7 +40,7 @@ type sender struct {
 	spam       *record.EventSourceObjectSpamFilter
 }
 
-// newCorrelator returns the correlator of client-go. To save memory, its keys for similar events are hashes.
+// newCorrelator returns client-go's correlator. To save memory, its keys for similar events are hashes.
 func newCorrelator() *record.EventCorrelator {
 	return record.NewEventCorrelatorWithOptions(record.CorrelatorOptions{
 		LRUCacheSize: correlatorCacheSize,
@@ -57,10 +58,13 @@ func newCorrelator() *record.EventCorrelator {
 	})
 }
 
+// newSpamFilter returns a spam filter apart from the correlator, so that events can be exempted.
 func newSpamFilter() *record.EventSourceObjectSpamFilter {
 	key := func(event *corev1.Event) string {
 		object := &event.InvolvedObject
-		parts := []string{event.Source.Component, event.Type, object.Kind, object.Namespace, object.Name, string(object.UID)}
+		parts := []string{
+			event.Source.Component, event.Type, object.Kind, object.Namespace, object.Name, string(object.UID),
+		}
 		return hashed(strings.Join(parts, "\x00"))
 	}
 	return record.NewEventSourceObjectSpamFilter(correlatorCacheSize, spamBurst, spamQPS, clock.RealClock{}, key)
@@ -77,6 +81,7 @@ func (s sender) write(ctx context.Context, p *pending) error {
 		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
 		return err
 	}
+
 	if p.correlated == nil {
 		p.correlated = s.correlate(ctx, p)
 	}
@@ -90,9 +95,10 @@ func (s sender) write(ctx context.Context, p *pending) error {
 	return err
 }
 
-// isIrreplaceableReport reports whether the event must be neither combined nor taken for spam. If a
-// PVC is deleted with its namespace, the only event of its report is on a Lease or on the sidecar's
-// pod, where the events of other operations would replace it.
+// isIrreplaceableReport reports whether the event must be neither combined nor dropped as spam. A
+// report is a warning that asks an administrator to look for a volume. If a PVC is deleted with its
+// namespace, the only event of its report is on a Lease or on the sidecar's pod, where the events
+// about other PVCs would replace it.
 func isIrreplaceableReport(event *corev1.Event) bool {
 	// The pod also gets a copy of the reports on PersistentVolumes, of which there can be thousands.
 	isOfOperationOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
@@ -110,7 +116,7 @@ func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelat
 		klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
 	}
 
-	// client-go gives a combined event a name of its own, which lacks the rank.
+	// client-go names a combined event itself, without the prefix by which our events sort (rankOf).
 	if isCombined := result.Event.Message != p.event.Message; isCombined {
 		result.Event.Name = eventName(result.Event, result.Event.Name)
 	}
@@ -120,18 +126,20 @@ func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelat
 	return result
 }
 
-// send creates the event, or updates the existing one if it repeats. replaced is added to its count.
+// send creates the event, or updates the existing one if it is a repeat. replaced is the number of
+// earlier repeats that were never sent, and is added to the count.
 func (s sender) send(ctx context.Context, result *record.EventCorrelateResult, replaced int32) (*corev1.Event, error) {
 	event := new(*result.Event)
 	event.Count += replaced
 	if isKnown := result.Event.Count > 1; isKnown {
-		written, err := s.patch(ctx, event, eventChange{LastTimestamp: &event.LastTimestamp, Count: event.Count, Message: event.Message})
+		written, err := s.patch(ctx, event,
+			eventChange{LastTimestamp: &event.LastTimestamp, Count: event.Count, Message: event.Message})
 		if !apierrors.IsNotFound(err) {
 			return written, err
 		}
 	}
 
-	// It is the first one, or the existing one has expired.
+	// This is the first such event, or the existing one has expired.
 	event.ResourceVersion = ""
 	written, err := s.client.CoreV1().Events(event.Namespace).CreateWithEventNamespaceWithContext(ctx, event)
 	if apierrors.IsAlreadyExists(err) {
@@ -148,13 +156,14 @@ func (s sender) patch(ctx context.Context, event *corev1.Event, change eventChan
 	return s.client.CoreV1().Events(event.Namespace).PatchWithEventNamespaceWithContext(ctx, event, body)
 }
 
-// incrementCount updates an existing event that the correlator does not know, for example from before a restart. The
-// right to read events is not granted, so it takes the old count from the response to a first patch. If the event
-// expires meanwhile, the error is retriable.
+// incrementCount updates an existing event that the correlator does not know, for example from
+// before a restart. The sidecar isn't granted permission to read events, so it takes the old count
+// from the response to a first patch. If the event expires meanwhile, the error is retriable.
 func (s sender) incrementCount(ctx context.Context, event *corev1.Event, by int32) (*corev1.Event, error) {
 	patch := func(change eventChange) (*corev1.Event, error) {
 		written, err := s.patch(ctx, event, change)
 		if apierrors.IsNotFound(err) {
+			// The error isn't wrapped, because the Writer would give up on NotFound.
 			return nil, fmt.Errorf("event %s has expired: %s", event.Name, err.Error())
 		}
 		return written, err
@@ -166,7 +175,7 @@ func (s sender) incrementCount(ctx context.Context, event *corev1.Event, by int3
 	return patch(eventChange{Count: existing.Count + by})
 }
 
-// eventChange is a strategic merge patch of an event. It does not change fields with the zero value.
+// eventChange is a strategic merge patch of an event. Fields with the zero value are left unchanged.
 type eventChange struct {
 	LastTimestamp *metav1.Time `json:"lastTimestamp,omitempty"`
 	Count         int32        `json:"count,omitempty"`

@@ -20,35 +20,39 @@ import (
 )
 
 const (
-	// workers is the number of concurrent writes. During a burst of claims, the client Events of package cluster lets
-	// each worker send only a few events per second.
+	// workers is the number of concurrent writes to the API server. During a burst of claims, the
+	// client for events (see package cluster) lets each worker send only a few per second.
 	workers = 16
-	// maxTries is how often an event is sent at most. client-go has the same limit.
+	// maxTries is the number of failed attempts after which an event is dropped, as in client-go.
 	maxTries = 12
 	// retryStart and retryMax bound the backoff of an event, and the pause of a worker during an outage.
 	retryStart = time.Second
 	retryMax   = 10 * time.Second
 )
 
-// Writer writes events in the background, those of one object in order. Events are queued while the API server is
-// unavailable, and dropped after twelve failed attempts or if the queue is full. Repetitions, similar events and too
-// many events of one object are handled as in client-go, except on claims, PersistentVolumes and the Leases of operations:
-// there the first event of a kind is never taken for spam, and all repeats share five writes a second. It may
-// be used concurrently.
+// Writer writes events in the background, and keeps those of one object in order. It replaces
+// client-go's broadcaster, in which one event that cannot be written blocks all others. Events are
+// queued while the API server is unavailable, and are dropped after twelve failed attempts or if
+// the queue is full. A Writer is safe for concurrent use.
 //
-// The broadcaster of client-go is not used, because one event that cannot be written blocks all others there.
+// As in client-go, repeats are counted, similar events are combined, and too many events on one
+// object are dropped as spam. Claims, PersistentVolumes and the Leases that record CreateVolume
+// requests are an exception: their first event of each kind is never dropped as spam, and all their
+// repeats share five writes per second.
 type Writer struct {
 	logger  klog.Logger
 	sender  sender
 	repeats *repeats
 	backlog backlog
-	// queue has the objects of the backlog. It gives each to one worker at a time, which keeps its events in order.
+	// queue has the objects that have events in the backlog. It gives each object to one worker at
+	// a time, which keeps its events in order.
 	queue workqueue.TypedInterface[objectKey]
-	// responses counts those of the API server.
+	// responses counts the attempts that didn't end in an outage of the API server. See shouldRetry.
 	responses atomic.Int64
 }
 
-// NewWriter returns a Writer; Run starts it. No other component should use the client. ctx has the logger.
+// NewWriter returns a Writer that logs to the logger of ctx, and writes nothing until Run is
+// called. No other component should use the client.
 func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
 	w := &Writer{
 		logger:  klog.FromContext(ctx),
@@ -60,21 +64,24 @@ func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
 	return w
 }
 
-// Run writes events until ctx ends. It must be called once. If events are left, the error has their number; call
-// Flush first.
+// Run writes events until ctx ends, and must be called only once. If events are left unwritten, it
+// returns an error with their number. Call Flush before ending ctx to avoid that.
 func (w *Writer) Run(ctx context.Context) error {
 	ctx = klog.NewContext(ctx, w.logger)
-	// The delays need a goroutine, which a Writer that never runs must not leave behind.
+	// The delaying queue starts a goroutine, so it is created here and not in NewWriter. Otherwise
+	// a Writer that never runs would leak that goroutine.
 	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[objectKey]{Queue: w.queue})
 	queue := workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[objectKey](retryStart, retryMax),
 		workqueue.TypedRateLimitingQueueConfig[objectKey]{DelayingQueue: delaying},
 	)
+
 	var running sync.WaitGroup
 	running.Go(func() { w.repeats.run(ctx) })
 	for range workers {
 		running.Go(func() { w.work(ctx, queue) })
 	}
+
 	<-ctx.Done()
 	queue.ShutDown()
 	running.Wait()
@@ -84,8 +91,8 @@ func (w *Writer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Flush drops the repeated events that wait for their turn, and waits until no other event is queued. If ctx ends
-// first, the error wraps its cause.
+// Flush drops the repeats that the rate limit is holding back, and waits until all other events
+// have left the queue. If ctx ends first, the error wraps its cause.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.repeats.drop()
 	emptied := w.backlog.whenEmptied()
@@ -107,14 +114,14 @@ func (w *Writer) add(p *pending) bool {
 		w.loggerOf(p.event).Error(nil, "Event dropped because the queue is full")
 		return false
 	case 1:
-		// Only for the first event: adding the object again would cut its backoff short.
+		// The object is queued only for its first event. Adding it again would cut its backoff short.
 		w.queue.Add(keyOf(p.event))
 	}
 	return true
 }
 
-// work writes events until ctx ends. It pauses while the API server does not respond, so that the number of requests
-// in an outage does not grow with the backlog.
+// work writes events until ctx ends. It pauses while the API server does not respond, so that the
+// number of requests in an outage does not grow with the backlog.
 func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInterface[objectKey]) {
 	failures := 0
 	for {
@@ -134,18 +141,19 @@ func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInte
 	}
 }
 
-// takeTurn makes one attempt for the oldest event of an object, and queues the object again if it has events left.
+// takeTurn makes one attempt to write the oldest event of an object, and queues the object again if
+// it has events left.
 func (w *Writer) takeTurn(
 	ctx context.Context, queue workqueue.TypedRateLimitingInterface[objectKey], key objectKey,
 ) error {
 	defer queue.Done(key)
 	for {
-		p := w.backlog.oldest(key)
-		err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, p) })
+		oldest := w.backlog.oldest(key)
+		err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, oldest) })
 		if !isOutage(err) {
 			w.responses.Add(1)
 		}
-		if err != nil && (ctx.Err() != nil || w.shouldRetry(p, err)) {
+		if err != nil && (ctx.Err() != nil || w.shouldRetry(oldest, err)) {
 			queue.AddRateLimited(key)
 			return err
 		}
@@ -155,9 +163,9 @@ func (w *Writer) takeTurn(
 		if left == 0 {
 			return err
 		}
-		// The result of a claim's first attempt shares this turn. In a mass failure, it would otherwise
-		// wait until every other claim has been told that its attempt has begun.
-		resultFollows := err == nil && p.isFirst && p.event.Reason == reasonProvisioning
+		// The result of a claim's first attempt is written in the same turn as its start. In a mass
+		// failure, it would otherwise wait for the Provisioning event of every other claim.
+		resultFollows := err == nil && oldest.isFirst && oldest.event.Reason == reasonProvisioning
 		if !resultFollows {
 			queue.Add(key)
 			return err
@@ -165,8 +173,9 @@ func (w *Writer) takeTurn(
 	}
 }
 
-// shouldRetry counts and logs a failed attempt. It counts only if the API server has responded to it, or to another one
-// since the attempt before. So no event is dropped because the API server is unavailable.
+// shouldRetry logs a failed attempt, and reports whether to try again. The attempt counts toward
+// maxTries only if the API server has responded to it, or to another request since the previous
+// attempt. That way, no event is dropped merely because the API server is unavailable.
 func (w *Writer) shouldRetry(p *pending, err error) bool {
 	logger := w.loggerOf(p.event)
 	if apierr.Refused(err) {
@@ -176,6 +185,7 @@ func (w *Writer) shouldRetry(p *pending, err error) bool {
 		logger.Info("The API server rejected an event", "err", err)
 		return false
 	}
+
 	if responses := w.responses.Load(); responses > p.responses {
 		p.responses = responses
 		p.tries++
