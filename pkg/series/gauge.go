@@ -2,8 +2,9 @@ package series
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Gauge returns the gauge controller_<name>, which counts objects by StorageClass at each scrape. classes returns the class
-// of each object. One that does not exist is counted as "", and that series is always there, so that a sum is never empty.
+// Gauge returns the Prometheus gauge controller_<name>, which counts objects by StorageClass at
+// each scrape. classes returns the class name of each object. Objects whose class does not exist
+// are counted under "". That series is always present, so that a sum over the gauge is never empty.
 func (b *Bounds) Gauge(name, help string, classes func() []string) prometheus.Collector {
 	return &classGauge{
 		desc:    prometheus.NewDesc("controller_"+name, help, []string{"class"}, nil),

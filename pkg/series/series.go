@@ -13,18 +13,24 @@ import (
 )
 
 const (
-	// maxUnknown is the highest number of label pairs without an existing StorageClass or a known kind.
+	// maxUnknown limits the pairs of the metric labels class and source that get a time series of
+	// their own although their StorageClass doesn't exist or their kind of data source is unknown.
 	maxUnknown = 200
-	// maxValueBytes is the longest label value: that of the longest name of an object.
+	// maxValueBytes limits a label value to the length of the longest object name.
 	maxValueBytes = 253
-	// other replaces label values beyond maxUnknown. It is no valid name of an object or a kind.
+	// other replaces the label values of further pairs. No object or kind can have this name.
 	other = "(other)"
 )
 
-// Labels are the values of the labels class and source. Source is "" for metrics without that label.
-type Labels struct{ Class, Source string }
+// Labels are the values of the labels class and source.
+type Labels struct {
+	// Class is the name of the StorageClass.
+	Class string
+	// Source is the kind of the claim's data source. It is empty for metrics without that label.
+	Source string
+}
 
-// Metric is a metric vector.
+// Metric is a Prometheus metric vector whose series can be deleted.
 type Metric interface {
 	DeleteLabelValues(values ...string) bool
 	DeletePartialMatch(labels prometheus.Labels) int
@@ -32,32 +38,40 @@ type Metric interface {
 
 // Config configures Bounds. Its functions must allow concurrent calls.
 type Config struct {
-	// ClassExists reports whether a StorageClass with that name exists, ObjectExists whether an object with that UID does.
-	ClassExists  func(name string) bool
+	// ClassExists reports whether a StorageClass with that name exists.
+	ClassExists func(name string) bool
+	// ObjectExists reports whether the object with a UID that was passed to Count still exists.
 	ObjectExists func(uid types.UID) bool
-	// BySource are metrics with the labels class and source, ByClass those with class and other labels.
-	BySource, ByClass []Metric
+	// BySource are the metrics with the labels class and source.
+	BySource []Metric
+	// ByClass are the other metrics with the label class.
+	ByClass []Metric
 }
 
-// Bounds bounds the label values of some metrics. Users may set any class name and any kind of source, also in invalid UTF-8, for
-// which the metrics library panics; so values are converted and cut. A pair without an existing class or a known kind has its own
-// series only while an object has that pair, and at most 200 pairs have one. Others are counted as "(other)". The methods may be
-// called concurrently.
+// Bounds limits the label values of some metrics. It is safe for concurrent use.
+//
+// Users may set any class name and any kind of source, even in invalid UTF-8, which makes the
+// metrics library panic. So values are made valid and shortened. A pair whose class doesn't exist
+// or whose kind is unknown has its own series only while an object has that pair, and at most 200
+// pairs have one. The rest are counted as "(other)".
 type Bounds struct {
 	cfg Config
 
-	mu      sync.Mutex
-	unknown map[Labels]map[types.UID]struct{} // pair → objects with that pair
+	mu sync.Mutex
+	// unknown has the UIDs of the objects that use each such pair.
+	unknown map[Labels]map[types.UID]struct{}
 }
 
 // New returns the Bounds of the metrics in cfg.
 func New(cfg Config) *Bounds { return &Bounds{cfg: cfg, unknown: map[Labels]map[types.UID]struct{}{}} }
 
-// Count calls inc with the label values to use for an object with the values of pair.
+// Count calls inc with the label values under which to count the object with this UID. They are
+// those of pair, or "(other)" if that pair can't have its own series.
 func (b *Bounds) Count(uid types.UID, pair Labels, inc func(Labels)) {
 	pair = Labels{text.Cut(pair.Class, maxValueBytes), text.Cut(pair.Source, maxValueBytes)}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	knownKind := pair.Source == "" || pair.Source == wellknown.KindSnapshot || pair.Source == wellknown.KindClaim
 	known := knownKind && (pair.Class == "" || b.cfg.ClassExists(pair.Class))
 	if !known && !b.keep(uid, pair) {
@@ -66,7 +80,9 @@ func (b *Bounds) Count(uid types.UID, pair Labels, inc func(Labels)) {
 			pair.Source = other
 		}
 	}
-	inc(pair) // under mu, so that Forget cannot run before inc, which would create the series again
+
+	// mu is still held, because inc would recreate a series that Forget had deleted just before.
+	inc(pair)
 }
 
 // CountClass calls inc with the name of the class, or with "" if it does not exist.
@@ -79,8 +95,8 @@ func (b *Bounds) CountClass(class string, inc func(class string)) {
 	inc(class)
 }
 
-// QueueTime registers the metric controller_queue_wait_seconds for the queue with that name, and returns the function
-// that observes it, for loop.Config.Waited. registerer may be nil.
+// QueueTime registers the metric controller_queue_wait_seconds for the workqueue with that name. It
+// returns the function that records a wait, for use as loop.Config.Waited. registerer may be nil.
 func (b *Bounds) QueueTime(registerer prometheus.Registerer, queue string) (func(string, time.Duration), error) {
 	histogram := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Subsystem:   "controller",
@@ -94,6 +110,7 @@ func (b *Bounds) QueueTime(registerer prometheus.Registerer, queue string) (func
 			return nil, err
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.cfg.ByClass = append(slices.Clip(b.cfg.ByClass), histogram)
@@ -102,8 +119,8 @@ func (b *Bounds) QueueTime(registerer prometheus.Registerer, queue string) (func
 	}, nil
 }
 
-// keep reports whether the pair has its own series, and stores the object with it. An object that does not exist any more is not
-// stored, because Forget is not called for it again. The caller holds mu.
+// keep reports whether the pair gets its own series, and notes that the object uses it. An object that
+// no longer exists isn't noted, because Forget won't be called for it again. The caller must hold mu.
 func (b *Bounds) keep(uid types.UID, pair Labels) bool {
 	objects, stored := b.unknown[pair]
 	if !b.cfg.ObjectExists(uid) {
@@ -135,8 +152,8 @@ func (b *Bounds) Forget(uid types.UID) {
 	}
 }
 
-// ForgetClass deletes all series of a StorageClass. Call it when the class is deleted. A later Count for a claim that still has
-// the class creates a series again.
+// ForgetClass deletes all series of a StorageClass. Call it when the class is deleted. A later
+// Count for a claim that still has the class creates a series again.
 func (b *Bounds) ForgetClass(class string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

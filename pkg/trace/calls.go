@@ -14,8 +14,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Intercept is a gRPC client interceptor. If ctx has a span, it starts a child span for the call and sends its ID in
-// the metadata "traceparent". It must be the outermost interceptor, so that it records the error that the caller gets.
+// Intercept is a gRPC client interceptor that traces CSI calls. If ctx has a span, it starts a
+// child span for the call, and sends its ID to the driver in the "traceparent" metadata. It must be
+// the outermost interceptor, so that it records the error that the caller gets.
 func (*Tracer) Intercept(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
@@ -24,13 +25,16 @@ func (*Tracer) Intercept(
 	if parent == nil {
 		return invoker(ctx, method, req, reply, cc, opts...)
 	}
+
 	method = strings.TrimPrefix(method, "/")
 	ctx, span := start(ctx, parent.tracer, method, oteltrace.WithSpanKind(oteltrace.SpanKindClient),
 		oteltrace.WithAttributes(semconv.RPCSystemNameGRPC, semconv.RPCMethod(method)))
 	defer span.End()
+
 	err := invoker(withTraceParent(ctx), "/"+method, req, reply, cc, opts...)
 	result := status.Convert(err)
-	span.SetAttributes(semconv.RPCResponseStatusCode(code.Code(result.Code()).String())) //nolint:gosec // codes are at most 16
+	//nolint:gosec // gRPC codes are at most 16.
+	span.SetAttributes(semconv.RPCResponseStatusCode(code.Code(result.Code()).String()))
 	if err != nil {
 		span.setError(result.Message())
 	}
@@ -48,23 +52,24 @@ func withTraceParent(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, pairs...)
 }
 
-// Transport wraps the transport of an API server client. If the context of a request has a span, it starts a child span
-// for the request, with its method, path and response status.
+// Transport wraps the transport of an API server client. If the context of a request has a span, it
+// starts a child span for the request, with its method, path and response status.
 func (*Tracer) Transport(next http.RoundTripper) http.RoundTripper { return transport{next} }
 
 type transport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	parent := current(r.Context())
+func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
+	parent := current(req.Context())
 	if parent == nil {
-		return t.next.RoundTrip(r)
+		return t.next.RoundTrip(req)
 	}
-	_, span := start(r.Context(), parent.tracer, r.Method+" "+resource(r.URL.Path),
+	_, span := start(req.Context(), parent.tracer, req.Method+" "+resource(req.URL.Path),
 		oteltrace.WithSpanKind(oteltrace.SpanKindClient),
-		oteltrace.WithAttributes(semconv.HTTPRequestMethodKey.String(r.Method), semconv.URLPath(r.URL.Path)))
+		oteltrace.WithAttributes(semconv.HTTPRequestMethodKey.String(req.Method), semconv.URLPath(req.URL.Path)))
 	defer span.End()
-	response, err := t.next.RoundTrip(r)
+
+	response, err := t.next.RoundTrip(req)
 	if err != nil {
 		span.setError(err.Error())
 		return response, err
@@ -79,10 +84,11 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 // WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
 func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 
-// resource returns the resource in a path of the API server, as "persistentvolumes" or "pods/status"; the path itself
-// if it has none.
+// resource returns the resource that a path of the API server names, such as "persistentvolumes" or
+// "pods/status". If the path names none, it returns the path itself. Typical paths are:
 //
-//	/api/v1/namespaces/NS/RESOURCE/NAME   /apis/GROUP/VERSION/RESOURCE/NAME
+//	/api/v1/namespaces/NS/RESOURCE/NAME
+//	/apis/GROUP/VERSION/RESOURCE/NAME
 func resource(path string) string {
 	words := strings.Split(strings.Trim(path, "/"), "/")
 	switch {

@@ -9,18 +9,20 @@ import (
 	"strings"
 )
 
-// Config configures a Tracer.
+// Config says where a Tracer sends its OpenTelemetry traces, and how many of them.
 type Config struct {
-	// Endpoint is the address of the collector (--otlp-endpoint). Required.
+	// Endpoint is the address of the collector (--otlp-endpoint). It is required.
 	Endpoint Endpoint
-	// Ratio is the ratio of sampled traces, 0 to 1; see ParseRatio.
+	// Ratio is the fraction of traces that are sampled, from 0 to 1. See ParseRatio.
 	Ratio float64
-	// Headers are sent with each request to the collector; see ParseHeaders. Optional.
+	// Headers, if any, are sent with each request to the collector. See ParseHeaders.
 	Headers map[string]string
-	// CAFile has the CA certificates for the collector. Default: those of the system.
+	// CAFile has the CA certificates that verify the collector. By default, the system's are used.
 	CAFile string
-	// Version is the version of this program, and Instance identifies the process. Optional.
-	Version, Instance string
+	// Version is the version of this program. It may be empty.
+	Version string
+	// Instance identifies this process. It may be empty.
+	Instance string
 }
 
 // Endpoint is the address of a collector for OTLP over gRPC.
@@ -40,16 +42,18 @@ func ParseEndpoint(text string) (Endpoint, error) {
 	if isURL {
 		target = strings.TrimSuffix(target, "/")
 	}
+
 	host, port, err := net.SplitHostPort(target)
-	number, nerr := strconv.ParseUint(port, 10, 16)
-	if err != nil || host == "" || strings.ContainsAny(host, "/?#@ ") || nerr != nil || number == 0 {
+	number, portErr := strconv.ParseUint(port, 10, 16)
+	if err != nil || host == "" || strings.ContainsAny(host, "/?#@ ") || portErr != nil || number == 0 {
 		return Endpoint{}, fmt.Errorf("must be host:port, http://host:port or https://host:port, got %q", text)
 	}
 	return Endpoint{Target: target, TLS: strings.HasPrefix(text, "https:")}, nil
 }
 
-// ParseHeaders parses OTEL_EXPORTER_OTLP_HEADERS: key=value,key=value with URL-encoded values. It returns nil if there are
-// none. The error has no values, because they may be secret.
+// ParseHeaders parses OTEL_EXPORTER_OTLP_HEADERS, which has the form key=value,key=value with
+// URL-encoded values. It returns nil if there are no headers. Errors don't quote the values,
+// because they may be secret.
 func ParseHeaders(text string) (map[string]string, error) {
 	headers := map[string]string{}
 	for pair := range strings.SplitSeq(text, ",") {
@@ -73,8 +77,9 @@ func ParseHeaders(text string) (map[string]string, error) {
 	return headers, nil
 }
 
-// ParseRatio returns the ratio of sampled traces, 0 to 1, from OTEL_TRACES_SAMPLER (name) and OTEL_TRACES_SAMPLER_ARG
-// (argument). An empty name means 1. The prefix parentbased_ has no effect, because the traces have no remote parents.
+// ParseRatio returns the fraction of traces to sample, from 0 to 1. name is the value of
+// OTEL_TRACES_SAMPLER, and argument is that of OTEL_TRACES_SAMPLER_ARG. An empty name samples all
+// traces. The prefix parentbased_ has no effect, because the traces have no remote parents.
 func ParseRatio(name, argument string) (float64, error) {
 	switch strings.TrimPrefix(strings.ToLower(strings.TrimSpace(name)), "parentbased_") {
 	case "", "always_on":
@@ -86,10 +91,11 @@ func ParseRatio(name, argument string) (float64, error) {
 			return 1, nil
 		}
 		ratio, err := strconv.ParseFloat(strings.TrimSpace(argument), 64)
-		if err != nil || !(ratio >= 0 && ratio <= 1) {
+		if err != nil || !(ratio >= 0 && ratio <= 1) { // The negated form also rejects NaN.
 			return 0, fmt.Errorf("OTEL_TRACES_SAMPLER_ARG must be a number from 0 to 1, got %q", argument)
 		}
 		return ratio, nil
 	}
-	return 0, fmt.Errorf("OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio, alone or after parentbased_, got %q", name)
+	return 0, fmt.Errorf(
+		"OTEL_TRACES_SAMPLER must be always_on, always_off or traceidratio, alone or after parentbased_, got %q", name)
 }

@@ -23,27 +23,31 @@ import (
 )
 
 const (
-	// exportTimeout is the timeout for sending a batch, including the wait for a connection.
+	// exportTimeout is the timeout for sending a batch of spans to the OpenTelemetry collector,
+	// including the wait for a connection.
 	exportTimeout = 10 * time.Second
-	// redialMax is the longest backoff between connection attempts. It is below exportTimeout, so that there is an attempt
-	// for each batch.
+	// redialMax is the longest backoff between connection attempts. It is below exportTimeout, so
+	// that there is an attempt for each batch.
 	redialMax = 5 * time.Second
 	// reportInterval is the shortest time between log lines about lost spans.
 	reportInterval = 10 * time.Minute
 )
 
-// exporter logs the errors of the OTLP exporter instead of returning them. It is used by one goroutine at a time.
+// exporter wraps the OTLP exporter, and logs failed exports instead of returning their errors. It
+// is used by one goroutine at a time.
 type exporter struct {
 	sdktrace.SpanExporter
 	conn   *grpc.ClientConn
 	logger klog.Logger
-	lost   int // spans since the last log line
-	logged time.Time
-	ended  chan struct{} // closed by Shutdown
+	// lost is the number of spans that were dropped since the last log line.
+	lost     int
+	loggedAt time.Time
+	// ended is closed by Shutdown.
+	ended chan struct{}
 }
 
-// newExporter returns an exporter that depends on cfg only. Its options override what the library reads from
-// OTEL_EXPORTER_OTLP_*, which may be meant for another program.
+// newExporter returns an exporter that depends only on cfg. Its options override what the library
+// reads from OTEL_EXPORTER_OTLP_*, which may be meant for another program.
 func newExporter(ctx context.Context, cfg Config) (*exporter, error) {
 	conn, err := dial(cfg)
 	if err != nil {
@@ -65,18 +69,19 @@ func newExporter(ctx context.Context, cfg Config) (*exporter, error) {
 
 // dial returns the connection to the collector. It connects when the first spans are sent.
 func dial(cfg Config) (*grpc.ClientConn, error) {
-	secure := insecure.NewCredentials()
+	creds := insecure.NewCredentials()
 	if cfg.Endpoint.TLS {
 		roots, err := readCAFile(cfg.CAFile)
 		if err != nil {
 			return nil, err
 		}
-		secure = credentials.NewTLS(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
+		creds = credentials.NewTLS(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
 	}
+
 	redial := backoff.DefaultConfig
 	redial.MaxDelay = redialMax
 	conn, err := grpc.NewClient(cfg.Endpoint.Target,
-		grpc.WithTransportCredentials(secure),
+		grpc.WithTransportCredentials(creds),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: redial, MinConnectTimeout: redialMax}),
 		grpc.WithDefaultCallOptions(grpc.WaitForReady(true)),
@@ -88,7 +93,8 @@ func dial(cfg Config) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// readCAFile returns the CA certificates in file; nil, which means those of the system, if file is empty.
+// readCAFile returns the CA certificates in file. If the name is empty, it returns nil, which makes
+// TLS use the system's certificates.
 func readCAFile(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil //nolint:nilnil // see above
@@ -110,17 +116,19 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 	if err == nil {
 		return nil
 	}
+
 	e.lost += len(spans)
-	stopping := status.Code(err) == codes.Canceled // then Run logs the lost spans
-	if now := time.Now(); !stopping && now.Sub(e.logged) >= reportInterval {
-		e.logger.Error(err, "Spans were dropped; provisioning is not affected", "lost", e.lost, "nextReport", reportInterval)
-		e.logged = now
+	stopping := status.Code(err) == codes.Canceled // In that case Tracer.Run logs the lost spans.
+	if now := time.Now(); !stopping && now.Sub(e.loggedAt) >= reportInterval {
+		e.logger.Error(err, "Spans were dropped; provisioning is not affected",
+			"lost", e.lost, "nextReport", reportInterval)
+		e.loggedAt = now
 		e.lost = 0
 	}
 	return nil
 }
 
-// Shutdown is called after the last spans.
+// Shutdown closes the connection. The SDK calls it after the last export.
 func (e *exporter) Shutdown(ctx context.Context) error {
 	defer close(e.ended)
 	return errors.Join(e.SpanExporter.Shutdown(ctx), e.conn.Close())

@@ -11,8 +11,8 @@ import (
 	oteltrace "go.opentelemetry.io/otel/trace"
 )
 
-// traceID returns the bytes of a UUID as trace ID, so that users can find the trace of a claim. If uid is no UUID, the result
-// is invalid.
+// traceID turns the UID of a claim into an OpenTelemetry trace ID with the same bytes, so that
+// users can find the claim's trace. If uid is not a UUID, the result is the invalid zero ID.
 func traceID(uid string) oteltrace.TraceID {
 	var id oteltrace.TraceID
 	bytes, err := hex.DecodeString(strings.ReplaceAll(uid, "-", ""))
@@ -48,8 +48,9 @@ func (ids) NewSpanID(context.Context, oteltrace.TraceID) oteltrace.SpanID {
 	return id
 }
 
-// uuidSampler makes sdktrace.TraceIDRatioBased work for trace IDs that are UUIDs. That sampler uses the last eight bytes of the
-// ID, of which two bits are constant in a UUID. uuidSampler replaces them with the first bytes, which are random.
+// uuidSampler makes sdktrace.TraceIDRatioBased work for trace IDs that are UUIDs. That sampler looks at
+// the last eight bytes of the ID, whose two highest bits are constant in a UUID. uuidSampler gives it a
+// copy of the ID in which those bytes begin with the first six, which are random.
 type uuidSampler struct{ sdktrace.Sampler }
 
 // ShouldSample returns the same decision for all spans of a trace.

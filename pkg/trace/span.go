@@ -11,38 +11,40 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// maxErrorBytes is the longest text of an error or an attribute, as in events.
+// maxErrorBytes limits the length of an error or an attribute in a span. Events have the same limit.
 const maxErrorBytes = 1024
 
-// Span is an OpenTelemetry span. A nil Span, as without tracing, does nothing. Only one goroutine at a time may use it, but
-// several may use the context that Start and Child return with it.
+// Span is an OpenTelemetry span. Without tracing, callers get a nil Span, on which the methods that
+// are declared here do nothing. Only one goroutine at a time may use a Span, but several may use
+// the context that Start and Child return with it.
 type Span struct {
 	oteltrace.Span
 
-	tracer    oteltrace.Tracer
-	discarded bool // see Fail
-	keepOpen  bool // see KeepOpen
+	tracer oteltrace.Tracer
+	// discarded means that Fail has decided that the span must not be exported.
+	discarded     bool
+	ignoreNextEnd bool
 }
 
 // End ends the span and queues it for export. It does not block.
 func (s *Span) End(options ...oteltrace.SpanEndOption) {
 	switch {
-	case s == nil || s.discarded:
-	case s.keepOpen:
-		s.keepOpen = false
+	case s == nil || s.discarded: // A span that never ends is never exported.
+	case s.ignoreNextEnd:
+		s.ignoreNextEnd = false
 	default:
 		s.Span.End(options...)
 	}
 }
 
-// KeepOpen makes the next End do nothing, because the work continues later, possibly in another goroutine.
+// KeepOpen makes the next End do nothing, for work that continues later, possibly in another goroutine.
 func (s *Span) KeepOpen() {
 	if s != nil {
-		s.keepOpen = true
+		s.ignoreNextEnd = true
 	}
 }
 
-// Within returns ctx with s as its current span; ctx if s is nil.
+// Within returns ctx with s as its current span. If s is nil, it returns ctx unchanged.
 func (s *Span) Within(ctx context.Context) context.Context {
 	if s == nil {
 		return ctx
@@ -50,8 +52,8 @@ func (s *Span) Within(ctx context.Context) context.Context {
 	return oteltrace.ContextWithSpan(ctx, s)
 }
 
-// Fail records err and its outcome. A span with the outcome NotOurs is not exported, because another process handles the
-// claim. A nil err changes nothing.
+// Fail records err and its outcome, which says how the attempt has ended. A span with the outcome
+// NotOurs is not exported, because another process handles the claim. A nil err changes nothing.
 func (s *Span) Fail(err error) {
 	if s == nil || err == nil {
 		return
@@ -67,19 +69,22 @@ func (s *Span) setError(message string) {
 }
 
 // start starts a child of the current span of ctx, or a span without a parent if there is none.
-func start(ctx context.Context, tracer oteltrace.Tracer, name string, options ...oteltrace.SpanStartOption) (context.Context, *Span) {
+func start(
+	ctx context.Context, tracer oteltrace.Tracer, name string, options ...oteltrace.SpanStartOption,
+) (context.Context, *Span) {
 	ctx, started := tracer.Start(ctx, name, options...)
 	span := &Span{Span: started, tracer: tracer}
 	return span.Within(ctx), span
 }
 
-// current returns the current span of ctx, nil if there is none.
+// current returns the current span of ctx, or nil if there is none.
 func current(ctx context.Context) *Span {
 	span, _ := oteltrace.SpanFromContext(ctx).(*Span)
 	return span
 }
 
-// Child starts a child of the current span of ctx and returns a context with it. If there is none, it returns ctx and nil.
+// Child starts a child of the current span of ctx, and returns it with a context that carries it.
+// If ctx has no span, it returns ctx and nil.
 func Child(ctx context.Context, name string) (context.Context, *Span) {
 	parent := current(ctx)
 	if parent == nil {
@@ -88,7 +93,7 @@ func Child(ctx context.Context, name string) (context.Context, *Span) {
 	return start(ctx, parent.tracer, name)
 }
 
-// Fail calls Fail of the current span of ctx.
+// Fail records err on the current span of ctx, if there is one. See Span.Fail.
 func Fail(ctx context.Context, err error) { current(ctx).Fail(err) }
 
 // RecordRequeue records on the current span of ctx that the work is requeued without an error.
@@ -98,8 +103,8 @@ func RecordRequeue(ctx context.Context) {
 	}
 }
 
-// Attributes without a semantic convention.
+// These are the attributes for which OpenTelemetry has no semantic convention.
 const (
-	outcomeKey = attribute.Key("csi.outcome") // see package outcome
+	outcomeKey = attribute.Key("csi.outcome") // Its values are the names of outcome.Outcome.
 	driverKey  = attribute.Key("csi.driver")
 )
