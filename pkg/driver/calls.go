@@ -82,19 +82,16 @@ func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (
 	return sendWhenAllowed(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
 
-// maxListSize is the maximum size of a response to ListVolumes. It is large because a driver
-// without paging returns all volumes at once.
+// maxListSize limits a response to ListVolumes. A driver without paging returns all volumes at once.
 const maxListSize = 256 << 20
 
-// ListVolumes calls the driver with Config.Timeout, ignoring Config.MayCall. It fails like
-// CreateVolume.
+// ListVolumes calls the driver with Config.Timeout, ignoring MayCall. It fails as CreateVolume does.
 func (d *Driver) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer l.release()
-
 	list := func(
 		ctx context.Context, req *csi.ListVolumesRequest, opts ...grpc.CallOption,
 	) (*csi.ListVolumesResponse, error) {
@@ -160,8 +157,7 @@ func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
 		}, req)
 }
 
-// call calls f with a timeout, and notes in e what was sent and received. It classifies the error
-// as described for CreateVolume.
+// call calls f with a timeout, records the call in e, and returns errors as CreateVolume does.
 func call[Q, R any](ctx context.Context, e *exchange, limit timeout, f method[Q, R], req Q) (R, error) {
 	limited, cancel := context.WithTimeout(ctx, limit.duration)
 	defer cancel()

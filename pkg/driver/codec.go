@@ -19,11 +19,10 @@ const (
 	minSharedBytes = 4 << 10
 )
 
-// codec is gRPC's protobuf codec with two additions:
-//   - It doesn't copy the accessibility requirements of a CreateVolume request if package topology
-//     has already encoded them. In a large cluster they take hundreds of kilobytes, and are the
-//     same for all calls in flight.
-//   - It notes when a response can't be decoded, so that gRPC's error isn't taken for the driver's.
+// codec is gRPC's protobuf codec with two additions. It doesn't copy the accessibility requirements
+// of a CreateVolume request if package topology has already encoded them: in a large cluster they
+// take hundreds of kilobytes, and are the same for all calls in flight. It also notes when a response
+// can't be decoded, so that gRPC's error isn't taken for the driver's.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{CodecV2: encoding.GetCodecV2("proto")} }

@@ -20,10 +20,9 @@ import (
 // probeInterval is the interval of Probe calls while the driver is not ready.
 const probeInterval = time.Second
 
-// Connect waits until the CSI driver is ready, or until ctx ends, and reads its name and
-// capabilities. It returns an error if cfg is invalid, if Probe fails with a permanent error, if
-// the socket's mount was removed, or if another call fails. Call Supervise afterwards, and Close
-// when all calls have ended.
+// Connect waits until the CSI driver is ready or ctx ends, and reads its name and capabilities. It
+// returns an error if cfg is invalid, if Probe fails with a permanent error, if the socket's mount was
+// removed, or if another call fails. Call Supervise afterwards, and Close when all calls have ended.
 func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	path, err := socketPath(cfg.Address)
 	if err != nil {
@@ -44,7 +43,6 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	cfg.Metrics.setConnected(true)
 	klog.FromContext(ctx).Info("Connected to the CSI driver", "driver", d.identity.Name, "address", cfg.Address,
 		"pluginCapabilities", names(d.identity.Plugin), "controllerCapabilities", names(d.identity.Controller))
@@ -59,8 +57,8 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 
-// establish connects to the driver and identifies it. It retries with backoff while it can't
-// connect, and after the errors that unlessRetriable accepts.
+// establish connects to the driver and identifies it. It retries with backoff until ctx ends, the
+// socket's mount turns out to be removed, or identifying fails with an error that isn't retriable.
 func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
 	isReconnect := d.identity.Name != ""
 	for failures := 0; ; failures++ {
@@ -91,8 +89,8 @@ func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Iden
 	}
 }
 
-// unlessRetriable returns err, or nil if another attempt should follow: after a lost connection or,
-// when reconnecting to a driver that has just restarted, after a temporary error.
+// unlessRetriable returns nil if another attempt should follow, and otherwise err. A lost connection
+// is retriable. So is a temporary error when reconnecting, because the driver has just restarted.
 func unlessRetriable(err error, isReconnect bool) error {
 	if errors.Is(err, errRestarted) || isReconnect && isTemporary(err) {
 		return nil
@@ -144,8 +142,7 @@ func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, isRe
 	return d.readIdentity(ctx, l, name)
 }
 
-// probe calls Probe until the driver is ready. As in the CSI specification, a response without the
-// ready field means that it is.
+// probe waits until the driver is ready. In CSI, a response without the ready field means that it is.
 func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()

@@ -45,8 +45,7 @@ func exchangeOf(ctx context.Context) *exchange {
 	return e
 }
 
-// origin classifies the error of the recorded call by where it came from, as described for
-// Driver.CreateVolume. ctx is the context of that call.
+// origin classifies the error of the call that was made with ctx, as Driver.CreateVolume describes.
 func (e *exchange) origin(ctx context.Context, err error) error {
 	switch {
 	case err == nil:

@@ -116,7 +116,7 @@ func (l *link) handshake(ctx context.Context) error {
 			return errNoGRPC
 		case connectivity.Idle:
 			l.conn.Connect()
-		case connectivity.Connecting: // The handshake is under way, so there is only the wait below.
+		case connectivity.Connecting: // The handshake is under way, so keep waiting.
 		}
 		if !l.conn.WaitForStateChange(ctx, state) {
 			return errNoGRPC
@@ -154,8 +154,7 @@ func (l *link) lostBy(ctx context.Context, err error) bool {
 	return l.awaitLoss(ctx)
 }
 
-// acquire registers a call, or returns false if the connection is no longer usable. If it returns
-// true, the caller must call release after its call.
+// acquire reports whether the connection is usable. If so, the caller must release it after its call.
 func (l *link) acquire() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

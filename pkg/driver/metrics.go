@@ -12,7 +12,7 @@ import (
 	"k8s.io/component-base/metrics"
 )
 
-// maxHeld limits the samples of CSI calls that are kept until the driver's name, a label of the
+// maxHeld limits the samples of CSI calls that are held back until the driver's name, a label of the
 // metrics, is known. It is enough for 15 minutes of Probe calls.
 const maxHeld = 1000
 
@@ -20,10 +20,8 @@ const maxHeld = 1000
 const unknownDriver = "unknown-driver"
 
 // Metrics has the histogram csi_sidecar_operations_seconds of CSI calls, and the gauge
-// driver_connected, which is 1 while the driver is connected and ready. Calls that are made before
-// the driver's name is known are recorded later, up to a thousand of them. They are dropped if the
-// driver serves migrated in-tree volumes, because its histogram has one more label.
-//
+// driver_connected, which is 1 while Driver.Gate doesn't block. For a driver with migrated in-tree
+// volumes, the histogram has one more label, so samples from before its name is known are dropped.
 // A Metrics serves one call of Connect, and is safe for concurrent use. A nil Metrics records nothing.
 type Metrics struct {
 	registry  metrics.KubeRegistry

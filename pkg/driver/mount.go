@@ -21,7 +21,6 @@ func checkMount(path string) error {
 		return nil // A directory that cannot be opened proves nothing.
 	}
 	defer func() { _ = dir.Close() }()
-
 	if _, err := dir.Readdirnames(1); errors.Is(err, fs.ErrNotExist) && isStillAt(dir, parent) {
 		return fmt.Errorf(
 			"the directory that is mounted at %s was removed on the host; the container must restart to mount the new one",

@@ -90,7 +90,7 @@ const (
 	maxDecoded = 3
 )
 
-// secretHolder is a CSI request with secrets. Secrets in any other request would reach logs and events.
+// secretHolder must match each request with secrets, or those would reach logs and events.
 type secretHolder interface{ GetSecrets() map[string]string }
 
 var (
@@ -125,9 +125,8 @@ func secretsOf(req any) secrets {
 	return all
 }
 
-// withURLForms returns the text, along with its spellings in the query and in the path of a URL.
-// Decoding alone would miss those after a broken escape such as "%4", because their first
-// characters would be read as the rest of that escape.
+// withURLForms returns the text, and its spellings in the query and path of a URL. Decoding alone would
+// miss those after a broken escape such as "%4", which would absorb their first characters.
 func withURLForms(text string) [][]byte {
 	var forms [][]byte
 	for _, form := range slices.Compact([]string{text, url.PathEscape(text), url.QueryEscape(text)}) {
@@ -136,8 +135,7 @@ func withURLForms(text string) [][]byte {
 	return forms
 }
 
-// partsOf returns what an error may quote of a secret: its lines or, for JSON, its strings and
-// their lines.
+// partsOf returns the lines of a secret or, for JSON, its strings and their lines.
 func partsOf(secret string) []string {
 	var document any
 	if json.Unmarshal([]byte(secret), &document) == nil {
@@ -255,7 +253,7 @@ func (d decoded) each(depth int, visit func(decoded)) {
 		return
 	}
 	for _, way := range []struct {
-		mark   byte // A text without this byte isn't decoded in this way.
+		mark   byte // Only a text with this byte is worth decoding.
 		decode unescape
 	}{{'\\', backslash}, {'%', percent}, {'+', query}} {
 		if bytes.IndexByte(d.text, way.mark) < 0 {
@@ -309,7 +307,7 @@ func backslash(text []byte) (value []byte, length int) {
 	for _, quote := range []byte{'"', '\''} {
 		char, multibyte, rest, err := strconv.UnquoteChar(escape, quote)
 		switch {
-		case err != nil || escape[0] != '\\': // This is no escape, at least within this kind of quote.
+		case err != nil || escape[0] != '\\': // It isn't an escape within this kind of quote.
 		case multibyte:
 			return utf8.AppendRune(nil, char), len(escape) - len(rest)
 		default:

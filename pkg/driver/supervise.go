@@ -26,8 +26,8 @@ func (d *Driver) Away() (since time.Time, why error) {
 	return d.wait.began, d.wait.latest()
 }
 
-// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. Controllers
-// use it as their loop.Config.Gate, so that their workers pause while the driver is away.
+// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. It is part of
+// the controllers' loop.Config.Gate, so that their workers pause while the driver is away.
 func (d *Driver) Gate(ctx context.Context) error {
 	for {
 		d.mu.Lock()
@@ -52,12 +52,10 @@ func (d *Driver) OnReconnect(f func()) {
 	d.onReconnect = append(d.onReconnect, f)
 }
 
-// Supervise reconnects whenever the connection is lost. Meanwhile Gate blocks, until the driver is
-// ready and has the same identity as before.
-//
-// Supervise returns nil when ctx ends, which does not cancel any calls. It returns an error if the
-// identity has changed, after a permanent error, and when it gives up after Config.AwayLimit. Gate
-// then continues to block.
+// Supervise reconnects whenever the connection is lost. Gate blocks until the driver is ready again
+// with the same identity. Supervise returns nil when ctx ends, which does not cancel any calls. It
+// returns an error if the identity has changed, after a permanent error, and when it gives up after
+// Config.AwayLimit. Gate then continues to block.
 func (d *Driver) Supervise(ctx context.Context) error {
 	for d.link.awaitLoss(ctx) {
 		if err := d.reconnect(ctx); err != nil {
@@ -103,7 +101,6 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	for _, notify := range listeners {
 		notify()
 	}
-
 	d.mu.Lock()
 	d.link = l
 	close(d.reconnected)

@@ -51,23 +51,21 @@ type pending struct {
 	event *corev1.Event
 	// replaced is the number of earlier repeats that were held back, and that this event stands for.
 	replaced int32
-	// isFirst means that the event repeats no recent one, so the spam filter must not drop it.
+	// isFirst exempts a success, or an object's first event of its kind, from the spam filter.
 	isFirst bool
 	// correlated is the result of client-go's correlator, kept from the first attempt for retries.
 	correlated *record.EventCorrelateResult
 	// tries is the number of failed attempts that count toward maxTries.
 	tries int
-	// responses is the value that Writer.responses had at the last attempt.
+	// responses is the value of Writer.responses at the last attempt that counted.
 	responses int64
 }
 
-// add appends the event and returns its position among those of its object, counting from 1. It
-// returns 0 if there is no room for it.
+// add appends the event and returns its position among its object's, from 1, or 0 if there is no room.
 func (b *backlog) add(p *pending) (position int) {
 	event := p.event
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	size := len(event.Message)
 	if b.eventCount >= maxEvents || b.messageBytes+size > maxBytes {
 		return 0

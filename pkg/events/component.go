@@ -40,8 +40,7 @@ func (w *Writer) Recorder(component string) record.EventRecorder {
 	return &componentRecorder{writer: w, component: component, log: true}
 }
 
-// QuietRecorder is like Recorder, but doesn't log the events. It is meant for leader election,
-// which logs the same information itself.
+// QuietRecorder is like Recorder but logs nothing, for leader election, which logs its own events.
 func (w *Writer) QuietRecorder(component string) record.EventRecorder {
 	return &componentRecorder{writer: w, component: component}
 }

@@ -8,10 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// fit shortens a message to the size limit of an event, and makes it valid UTF-8. Messages may
-// suggest kubectl commands in backquotes. fit never cuts through such a command, because somebody
-// would paste what is left. Nor does it cut the text before a command that it keeps, because that
-// text warns of the command's dangers.
+// fit shortens a message to the size limit of an event. It never cuts through a suggested kubectl
+// command in backquotes, because somebody would paste what is left. Nor does it cut the text before
+// a command that it keeps, because that text warns of the command's dangers.
 func fit(message string) string {
 	if len(message) <= text.MaxEventBytes {
 		return text.Cut(message, text.MaxEventBytes)

@@ -9,10 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// eventName returns the name of an Event object. Equal events get the same name, even after a
-// restart, so that a repetition increases the count of the existing event. client-go's names don't
-// allow that, because they contain the time. detail distinguishes the event from others with the
-// same object and reason.
+// eventName returns the same name for equal events, even after a restart, so that a repeat increases
+// the count of the existing Event. client-go's names differ, because they contain the time. detail
+// distinguishes the event from others with the same object and reason.
 func eventName(event *corev1.Event, detail string) string {
 	object := &event.InvolvedObject
 	hash := fnv.New64a()
@@ -28,10 +27,9 @@ func eventName(event *corev1.Event, detail string) string {
 	return strings.TrimRight(object.Name[:length], ".-") + suffix
 }
 
-// rankOf returns the hexadecimal digits that precede the hash in a name. kubectl lists events by
-// name, at least within a second, so these digits put the start of a provisioning attempt first and
-// its success last. They are high so that the events of external-provisioner and of earlier
-// releases sort before ours.
+// rankOf returns the digits that precede the hash in a name. kubectl lists events by name, at least
+// within a second, so these digits put the start of a provisioning attempt first and its success last.
+// They are high so that the events of external-provisioner and of earlier releases sort before ours.
 func rankOf(reason string) string {
 	switch {
 	case reason == reasonProvisioning:

@@ -14,12 +14,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// progressAfter is how long the provisioning of a claim may take with --quiet-events before an
-// event reports that it is still in progress.
+// progressAfter is the delay before an event reports that a claim is still being provisioned.
 const progressAfter = time.Minute
 
-// Object is what an event is about: a claim, a PersistentVolume, or the Lease that records a
-// claim's CreateVolume request.
+// Object is a claim, a PersistentVolume, or the Lease that records a claim's CreateVolume request.
 type Object interface {
 	runtime.Object
 	GetUID() types.UID
@@ -29,8 +27,7 @@ type Object interface {
 // also reports whether a CreateVolume call is running.
 type Progress func(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling bool)
 
-// Recorder records the events of the controllers, and can drop those that only repeat the previous
-// one. It is safe for concurrent use.
+// Recorder records the events of the controllers, and can drop repeats. It is safe for concurrent use.
 type Recorder struct {
 	driver      record.EventRecorder
 	provisioner record.EventRecorder
@@ -45,13 +42,11 @@ type Recorder struct {
 
 // lastEvents is what a Recorder remembers about an object in order to recognize repeated events.
 type lastEvents struct {
-	// begun means that the start of the first attempt was recorded.
-	begun bool
-	// progressReported means that an event has reported that provisioning is still in progress.
+	attemptReported  bool
 	progressReported bool
-	// failure is the message of the last warning that wasn't secondary.
+	// failure is the message of the last warning without Event.Secondary.
 	failure string
-	// secondary is the message of the last warning about an attempt that continued.
+	// secondary is the message of the last warning with Event.Secondary.
 	secondary string
 	// timer triggers the progress event. It is nil unless it is running.
 	timer *time.Timer
@@ -84,8 +79,8 @@ func (r *Recorder) record(object Object, event provisioning.Event) {
 	recorder.Event(object, event.Type, event.Reason, event.Message)
 }
 
-// isNew reports whether the event is worth recording, and remembers it. It is not if it starts an
-// attempt other than the first, or if it is a warning with the same message as the last one.
+// isNew remembers the event, and returns false if it starts an attempt other than the first, or if it
+// repeats the last warning. Secondary warnings are compared only with each other.
 func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
 	if !event.BeginsAttempt && event.Type != corev1.EventTypeWarning {
 		return true
@@ -105,8 +100,8 @@ func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
 				loop.GuardFunc(context.Background(), "quiet events", func() { r.reportProgress(uid, last) })
 			})
 		}
-		repeated := last.begun
-		last.begun = true
+		repeated := last.attemptReported
+		last.attemptReported = true
 		return !repeated
 	}
 

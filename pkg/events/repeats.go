@@ -16,14 +16,12 @@ import (
 )
 
 const (
-	// repeatQPS and repeatBurst limit the rate at which repeated events are written, for all
-	// objects together. client-go's spam filter counts for each object, so it lets thousands of
-	// failing claims overload etcd.
+	// repeatQPS and repeatBurst limit the repeated events of all objects together. client-go's spam
+	// filter counts for each object, so it lets thousands of failing claims overload etcd.
 	repeatQPS   = 5
 	repeatBurst = 25
 	// An event bypasses that limit between minRefresh and maxRefresh after its last write. The API
-	// server removes an event after an hour, and the kubectl plugin's status and explain commands
-	// need it to name the cause of a failure.
+	// server removes it after an hour, and the kubectl plugin needs it to explain a failure.
 	minRefresh = 20 * time.Minute
 	maxRefresh = 40*time.Minute - refreshEvery
 	// refreshEvery is the time between two searches for such events.
@@ -133,9 +131,8 @@ func (r *repeats) add(event *corev1.Event) {
 	}
 }
 
-// isOfRetriedObject reports whether the event is of a sort that thousands of objects may repeat in
-// an outage. Other events, such as the warnings on the sidecar's pod that ask an administrator to
-// look for a volume, can be about different volumes even if they differ only in digits.
+// isOfRetriedObject reports whether thousands of objects may repeat such an event in an outage. Other
+// events, like the warnings on the sidecar's pod, can name different volumes yet differ only in digits.
 func isOfRetriedObject(event *corev1.Event) bool {
 	switch event.InvolvedObject.Kind {
 	case "PersistentVolumeClaim", "PersistentVolume":

@@ -58,7 +58,6 @@ func newCorrelator() *record.EventCorrelator {
 	})
 }
 
-// newSpamFilter returns a spam filter apart from the correlator, so that events can be exempted.
 func newSpamFilter() *record.EventSourceObjectSpamFilter {
 	key := func(event *corev1.Event) string {
 		object := &event.InvolvedObject
@@ -96,9 +95,8 @@ func (s sender) write(ctx context.Context, p *pending) error {
 }
 
 // isIrreplaceableReport reports whether the event must be neither combined nor dropped as spam. A
-// report is a warning that asks an administrator to look for a volume. If a PVC is deleted with its
-// namespace, the only event of its report is on a Lease or on the sidecar's pod, where the events
-// about other PVCs would replace it.
+// report warns that a volume may be left behind. If a PVC is deleted with its namespace, its report's
+// only event is on a Lease or on the sidecar's pod, where events about other PVCs would replace it.
 func isIrreplaceableReport(event *corev1.Event) bool {
 	// The pod also gets a copy of the reports on PersistentVolumes, of which there can be thousands.
 	isOfOperationOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
@@ -116,7 +114,7 @@ func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelat
 		klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
 	}
 
-	// client-go names a combined event itself, without the prefix by which our events sort (rankOf).
+	// client-go names a combined event itself, without the digits that sort our events (see rankOf).
 	if isCombined := result.Event.Message != p.event.Message; isCombined {
 		result.Event.Name = eventName(result.Event, result.Event.Name)
 	}

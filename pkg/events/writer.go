@@ -30,24 +30,24 @@ const (
 	retryMax   = 10 * time.Second
 )
 
-// Writer writes events in the background, and keeps those of one object in order. It replaces
-// client-go's broadcaster, in which one event that cannot be written blocks all others. Events are
-// queued while the API server is unavailable, and are dropped after twelve failed attempts or if
-// the queue is full. A Writer is safe for concurrent use.
+// Writer writes events in the background, those of one object in order. It replaces client-go's
+// broadcaster, in which one event that cannot be written blocks all others. Events are queued while
+// the API server is unavailable, and are dropped after twelve failed attempts (see shouldRetry) or
+// if the queue is full. A Writer is safe for concurrent use.
 //
 // As in client-go, repeats are counted, similar events are combined, and too many events on one
-// object are dropped as spam. Claims, PersistentVolumes and the Leases that record CreateVolume
-// requests are an exception: their first event of each kind is never dropped as spam, and all their
-// repeats share five writes per second.
+// object are dropped as spam. For the events of claims and PersistentVolumes, and for failures on
+// Leases, two more rules apply: a new kind of event is exempt from the spam filter (see maxKinds),
+// and all repeats share five writes per second.
 type Writer struct {
 	logger  klog.Logger
 	sender  sender
 	repeats *repeats
 	backlog backlog
-	// queue has the objects that have events in the backlog. It gives each object to one worker at
-	// a time, which keeps its events in order.
+	// queue gives each object of the backlog to one worker at a time, to keep its events in order.
 	queue workqueue.TypedInterface[objectKey]
-	// responses counts the attempts that didn't end in an outage of the API server. See shouldRetry.
+	// responses counts the attempts that the API server has responded to. It also counts those that
+	// panicked, and those that sent no request because the event was dropped as spam.
 	responses atomic.Int64
 }
 
@@ -68,8 +68,7 @@ func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
 // returns an error with their number. Call Flush before ending ctx to avoid that.
 func (w *Writer) Run(ctx context.Context) error {
 	ctx = klog.NewContext(ctx, w.logger)
-	// The delaying queue starts a goroutine, so it is created here and not in NewWriter. Otherwise
-	// a Writer that never runs would leak that goroutine.
+	// The delaying queue starts a goroutine, which a Writer that never runs must not leave behind.
 	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[objectKey]{Queue: w.queue})
 	queue := workqueue.NewTypedRateLimitingQueueWithConfig(
 		workqueue.NewTypedItemExponentialFailureRateLimiter[objectKey](retryStart, retryMax),
@@ -173,9 +172,9 @@ func (w *Writer) takeTurn(
 	}
 }
 
-// shouldRetry logs a failed attempt, and reports whether to try again. The attempt counts toward
-// maxTries only if the API server has responded to it, or to another request since the previous
-// attempt. That way, no event is dropped merely because the API server is unavailable.
+// shouldRetry logs a failed attempt, and reports whether to try again. So that an outage of the API
+// server doesn't use up maxTries, the attempt counts only if w.responses has grown since the
+// event's previous one. Events that are dropped as spam make it grow even during an outage.
 func (w *Writer) shouldRetry(p *pending, err error) bool {
 	logger := w.loggerOf(p.event)
 	if apierr.Refused(err) {

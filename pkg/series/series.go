@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxUnknown limits the pairs of the metric labels class and source that get a time series of
-	// their own although their StorageClass doesn't exist or their kind of data source is unknown.
+	// maxUnknown limits the time series for claims whose StorageClass doesn't exist or whose kind of
+	// data source is unknown. It counts the distinct pairs of the labels class and source.
 	maxUnknown = 200
 	// maxValueBytes limits a label value to the length of the longest object name.
 	maxValueBytes = 253
@@ -48,12 +48,10 @@ type Config struct {
 	ByClass []Metric
 }
 
-// Bounds limits the label values of some metrics. It is safe for concurrent use.
-//
-// Users may set any class name and any kind of source, even in invalid UTF-8, which makes the
-// metrics library panic. So values are made valid and shortened. A pair whose class doesn't exist
-// or whose kind is unknown has its own series only while an object has that pair, and at most 200
-// pairs have one. The rest are counted as "(other)".
+// Bounds limits the label values of some metrics. Users may set any class name and kind of source,
+// even in invalid UTF-8, on which the metrics library panics, so values are made valid and shortened.
+// A pair with an unknown class or kind has its own series only while an object uses it, and up to
+// maxUnknown such pairs do. The rest are counted as "(other)". Bounds is safe for concurrent use.
 type Bounds struct {
 	cfg Config
 
@@ -71,7 +69,6 @@ func (b *Bounds) Count(uid types.UID, pair Labels, inc func(Labels)) {
 	pair = Labels{text.Cut(pair.Class, maxValueBytes), text.Cut(pair.Source, maxValueBytes)}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-
 	knownKind := pair.Source == "" || pair.Source == wellknown.KindSnapshot || pair.Source == wellknown.KindClaim
 	known := knownKind && (pair.Class == "" || b.cfg.ClassExists(pair.Class))
 	if !known && !b.keep(uid, pair) {
@@ -81,7 +78,7 @@ func (b *Bounds) Count(uid types.UID, pair Labels, inc func(Labels)) {
 		}
 	}
 
-	// mu is still held, because inc would recreate a series that Forget had deleted just before.
+	// mu must still be held, or Forget could run first and inc would recreate the deleted series.
 	inc(pair)
 }
 

@@ -30,7 +30,6 @@ func (*Tracer) Intercept(
 	ctx, span := start(ctx, parent.tracer, method, oteltrace.WithSpanKind(oteltrace.SpanKindClient),
 		oteltrace.WithAttributes(semconv.RPCSystemNameGRPC, semconv.RPCMethod(method)))
 	defer span.End()
-
 	err := invoker(withTraceParent(ctx), "/"+method, req, reply, cc, opts...)
 	result := status.Convert(err)
 	//nolint:gosec // gRPC codes are at most 16.

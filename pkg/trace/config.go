@@ -9,19 +9,19 @@ import (
 	"strings"
 )
 
-// Config says where a Tracer sends its OpenTelemetry traces, and how many of them.
+// Config configures the export of OpenTelemetry traces. Only Endpoint is required.
 type Config struct {
-	// Endpoint is the address of the collector (--otlp-endpoint). It is required.
+	// Endpoint is the address of the collector (--otlp-endpoint).
 	Endpoint Endpoint
 	// Ratio is the fraction of traces that are sampled, from 0 to 1. See ParseRatio.
 	Ratio float64
-	// Headers, if any, are sent with each request to the collector. See ParseHeaders.
+	// Headers are sent with each request to the collector. See ParseHeaders.
 	Headers map[string]string
 	// CAFile has the CA certificates that verify the collector. By default, the system's are used.
 	CAFile string
-	// Version is the version of this program. It may be empty.
+	// Version is the version of this program.
 	Version string
-	// Instance identifies this process. It may be empty.
+	// Instance identifies this process.
 	Instance string
 }
 
@@ -51,9 +51,8 @@ func ParseEndpoint(text string) (Endpoint, error) {
 	return Endpoint{Target: target, TLS: strings.HasPrefix(text, "https:")}, nil
 }
 
-// ParseHeaders parses OTEL_EXPORTER_OTLP_HEADERS, which has the form key=value,key=value with
-// URL-encoded values. It returns nil if there are no headers. Errors don't quote the values,
-// because they may be secret.
+// ParseHeaders parses OTEL_EXPORTER_OTLP_HEADERS (key=value,key=value with URL-encoded values), and
+// returns nil if there are no headers. Errors don't quote the values, because they may be secret.
 func ParseHeaders(text string) (map[string]string, error) {
 	headers := map[string]string{}
 	for pair := range strings.SplitSeq(text, ",") {

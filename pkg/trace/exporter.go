@@ -23,8 +23,7 @@ import (
 )
 
 const (
-	// exportTimeout is the timeout for sending a batch of spans to the OpenTelemetry collector,
-	// including the wait for a connection.
+	// exportTimeout limits the export of a batch of spans, including the wait for the collector.
 	exportTimeout = 10 * time.Second
 	// redialMax is the longest backoff between connection attempts. It is below exportTimeout, so
 	// that there is an attempt for each batch.
@@ -93,8 +92,7 @@ func dial(cfg Config) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// readCAFile returns the CA certificates in file. If the name is empty, it returns nil, which makes
-// TLS use the system's certificates.
+// readCAFile returns the CA certificates in file. Without a file it returns nil, to use the system's.
 func readCAFile(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil //nolint:nilnil // see above
@@ -116,7 +114,6 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 	if err == nil {
 		return nil
 	}
-
 	e.lost += len(spans)
 	stopping := status.Code(err) == codes.Canceled // In that case Tracer.Run logs the lost spans.
 	if now := time.Now(); !stopping && now.Sub(e.loggedAt) >= reportInterval {

@@ -14,9 +14,8 @@ import (
 // maxErrorBytes limits the length of an error or an attribute in a span. Events have the same limit.
 const maxErrorBytes = 1024
 
-// Span is an OpenTelemetry span. Without tracing, callers get a nil Span, on which the methods that
-// are declared here do nothing. Only one goroutine at a time may use a Span, but several may use
-// the context that Start and Child return with it.
+// Span is an OpenTelemetry span. Without tracing it is nil, and End, KeepOpen and Fail do nothing.
+// Only one goroutine at a time may use a Span, but several may use the context that came with it.
 type Span struct {
 	oteltrace.Span
 
@@ -83,8 +82,7 @@ func current(ctx context.Context) *Span {
 	return span
 }
 
-// Child starts a child of the current span of ctx, and returns it with a context that carries it.
-// If ctx has no span, it returns ctx and nil.
+// Child starts a child of the current span of ctx. If there is none, it returns ctx and nil.
 func Child(ctx context.Context, name string) (context.Context, *Span) {
 	parent := current(ctx)
 	if parent == nil {

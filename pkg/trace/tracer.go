@@ -19,8 +19,7 @@ import (
 // flushTimeout is how long the last spans may take to reach the collector during shutdown.
 const flushTimeout = 2 * time.Second
 
-// Tracer starts OpenTelemetry spans and exports them. It is safe for concurrent use. Start does
-// nothing on a nil Tracer.
+// Tracer starts OpenTelemetry spans and exports them. It is safe for concurrent use.
 type Tracer struct {
 	exporter *exporter
 	provider *sdktrace.TracerProvider
@@ -89,24 +88,20 @@ func (t *Tracer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Subject describes the volume of a span. Empty fields are left out of its attributes.
+// Subject describes the volume of a span by the names of its claim, PersistentVolume, StorageClass
+// and CSI driver. Empty fields are left out of the span's attributes.
 type Subject struct {
-	// UID is the UID of the claim, or of a PersistentVolume without a claim. It becomes the trace ID.
-	UID string
-	// Namespace is the namespace of the claim.
+	// UID is that of the claim, or of a PersistentVolume without one. It determines the trace ID.
+	UID       string
 	Namespace string
-	// Claim is the name of the PersistentVolumeClaim.
-	Claim string
-	// PV is the name of the PersistentVolume.
-	PV string
-	// Class is the name of the StorageClass.
-	Class string
-	// Driver is the name of the CSI driver.
-	Driver string
+	Claim     string
+	PV        string
+	Class     string
+	Driver    string
 }
 
-// Start starts the span of an attempt in the trace of its subject, without a parent. The span's
-// outcome is Done unless Fail or RecordRequeue changes it. The caller must call End.
+// Start starts the span of an attempt in its subject's trace, without a parent. Its outcome is Done
+// unless Fail or RecordRequeue changes it. The caller must call End. A nil Tracer returns a nil Span.
 func (t *Tracer) Start(ctx context.Context, name string, subject Subject) (context.Context, *Span) {
 	if t == nil {
 		return ctx, nil
@@ -130,7 +125,6 @@ func (t *Tracer) Start(ctx context.Context, name string, subject Subject) (conte
 	if subject.Claim != "" {
 		attributes = append(attributes, semconv.K8SPersistentvolumeclaimUID(subject.UID))
 	}
-
 	return start(context.WithValue(ctx, uidKey{}, subject.UID), t.tracer, name, oteltrace.WithNewRoot(),
 		oteltrace.WithAttributes(attributes...))
 }
