@@ -17,32 +17,37 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// ErrNotGranted means that RBAC does not grant the service account a verb. The request was refused or not sent.
+// ErrNotGranted means that RBAC doesn't grant the service account a verb. The request was either
+// refused or not sent.
 var ErrNotGranted = errors.New("an RBAC permission is missing")
 
 const (
-	// accessInterval is how long an unconfirmed refusal is valid, and the interval of the reviews of refused verbs.
+	// accessInterval is how often refused verbs are reviewed again, and how long a 403 is believed if
+	// its review fails.
 	accessInterval = time.Minute
-	// accessTimeout is the timeout of one SelfSubjectAccessReview, including the wait for the client's rate limiter.
+	// accessTimeout limits one SelfSubjectAccessReview, including the wait for the rate limiter.
 	accessTimeout = 5 * time.Second
-	// grantedFor is how long a review that allows a verb is valid. A 403 in this time is taken for one of an admission
-	// plugin, which refuses single objects.
+	// grantedFor is how long a review that allows a verb stays valid. A 403 during that time is
+	// attributed to an admission plugin, which refuses individual objects.
 	grantedFor = 2 * time.Second
 )
 
-// Access records which verbs on one resource the API server refuses to this service account. After a 403 it creates a
-// SelfSubjectAccessReview, because a quota, a webhook or an API server that is starting also answers 403. Every
-// authenticated user may create such a review. The methods may be called concurrently.
+// Access records which verbs on one resource RBAC refuses to this service account. It confirms a 403 with
+// a SelfSubjectAccessReview, because a quota, a webhook or an API server that is starting responds with
+// 403 too. Every authenticated user may create such a review. Access is safe for concurrent use.
 type Access struct {
 	client    kubernetes.Interface
 	resource  schema.GroupResource
 	namespace string
 
-	reviewing sync.Mutex // one review at a time
+	// reviewing ensures that only one review runs at a time.
+	reviewing sync.Mutex
 
-	mu      sync.Mutex
-	refused map[string]refusal   // by verb
-	granted map[string]time.Time // verb → time of the last review that allowed it
+	mu sync.Mutex
+	// refused holds the latest refusal of each verb.
+	refused map[string]refusal
+	// granted holds the time of the last review that allowed each verb.
+	granted map[string]time.Time
 }
 
 // refusal is the reason not to use a verb.
@@ -54,12 +59,15 @@ type refusal struct {
 	until time.Time
 }
 
-// NewAccess returns an Access without refusals. namespace is empty for all namespaces and for cluster-scoped resources.
-// The client is used for reviews only.
+// NewAccess returns an Access that knows of no refusals yet. An empty namespace stands for all
+// namespaces, or for a cluster-scoped resource. The client is used only for reviews.
 func NewAccess(client kubernetes.Interface, resource schema.GroupResource, namespace string) *Access {
 	return &Access{
-		client: client, resource: resource, namespace: namespace,
-		refused: map[string]refusal{}, granted: map[string]time.Time{},
+		client:    client,
+		resource:  resource,
+		namespace: namespace,
+		refused:   map[string]refusal{},
+		granted:   map[string]time.Time{},
 	}
 }
 
@@ -80,23 +88,24 @@ func (a *Access) AskAgain(ctx context.Context) {
 	a.Ask(ctx, verbs...)
 }
 
-// Observe takes the result of a request with the verb. After a 403 it reviews whether the verb is granted. It returns
-// Refusal(verb).
+// Observe takes note of the result of a request that used the verb. After a 403, it reviews whether
+// the verb is granted. It returns Refusal(verb).
 func (a *Access) Observe(ctx context.Context, verb string, err error) error {
 	if !apierrors.IsForbidden(err) {
 		return a.Refusal(verb)
 	}
+
 	a.reviewing.Lock()
 	defer a.reviewing.Unlock()
 	if refused := a.Refusal(verb); refused != nil || a.justGranted(verb) {
-		return refused // reviewed meanwhile, for another request
+		return refused // The verb has already been reviewed for another request.
 	}
 	a.review(ctx, verb, err)
 	return a.Refusal(verb)
 }
 
-// Do calls request, which sends a request with the verb, unless the verb is refused. The error is Refusal(verb) or that
-// of request.
+// Do calls request, which must use the verb, unless that verb is refused. It returns either
+// Refusal(verb) or the error of request.
 func (a *Access) Do(ctx context.Context, verb string, request func() error) error {
 	if refused := a.Refusal(verb); refused != nil {
 		return refused
@@ -108,7 +117,7 @@ func (a *Access) Do(ctx context.Context, verb string, request func() error) erro
 	return err
 }
 
-// Refusal returns an error if the verb is refused, nil otherwise. The error wraps ErrNotGranted and names the missing rule.
+// Refusal returns an error if the verb is refused. It wraps ErrNotGranted and names the missing rule.
 func (a *Access) Refusal(verb string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -142,19 +151,24 @@ func (a *Access) rule(verb string) string {
 	return rule
 }
 
-// review creates a SelfSubjectAccessReview for one verb. forbidden is the 403 that caused it, nil for none. The caller
-// holds reviewing.
+// review creates a SelfSubjectAccessReview for one verb, and records the answer. If a 403 has
+// prompted the review, forbidden is that error. The caller must hold a.reviewing.
 func (a *Access) review(ctx context.Context, verb string, forbidden error) {
 	reviewCtx, cancel := context.WithTimeout(ctx, accessTimeout)
 	defer cancel()
-	answer, err := a.client.AuthorizationV1().SelfSubjectAccessReviews().Create(reviewCtx, &authorizationv1.SelfSubjectAccessReview{
-		Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &authorizationv1.ResourceAttributes{
-			Namespace: a.namespace, Group: a.resource.Group, Resource: a.resource.Resource, Verb: verb,
-		}},
-	}, metav1.CreateOptions{})
+	answer, err := a.client.AuthorizationV1().SelfSubjectAccessReviews().Create(reviewCtx,
+		&authorizationv1.SelfSubjectAccessReview{
+			Spec: authorizationv1.SelfSubjectAccessReviewSpec{ResourceAttributes: &authorizationv1.ResourceAttributes{
+				Namespace: a.namespace,
+				Group:     a.resource.Group,
+				Resource:  a.resource.Resource,
+				Verb:      verb,
+			}},
+		}, metav1.CreateOptions{})
 	if err == nil && !answer.Status.Allowed && answer.Status.EvaluationError != "" {
-		err = errors.New(answer.Status.EvaluationError) // an authorizer failed: the answer is not conclusive
+		err = errors.New(answer.Status.EvaluationError) // An authorizer has failed, so the answer is inconclusive.
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	switch {
@@ -164,13 +178,15 @@ func (a *Access) review(ctx context.Context, verb string, forbidden error) {
 	case err == nil:
 		cause := forbidden
 		if cause == nil {
-			cause = fmt.Errorf("the service account cannot %s resource %q in API group %q", verb, a.resource.Resource, a.resource.Group)
+			cause = fmt.Errorf("the service account cannot %s resource %q in API group %q",
+				verb, a.resource.Resource, a.resource.Group)
 		}
 		if known, ok := a.refused[verb]; ok && forbidden == nil {
 			cause = known.cause
 		}
 		a.refused[verb] = refusal{cause: cause, denied: true}
 	case forbidden != nil && !a.refused[verb].denied:
+		// The review has failed, so the 403 is believed, but only for a while.
 		a.refused[verb] = refusal{cause: forbidden, until: time.Now().Add(accessInterval)}
 		fallthrough
 	default:

@@ -10,8 +10,9 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// isSystemAccount reports whether the requests are those of a service account of kube-system. It is false for credentials
-// that do not name their user.
+// isSystemAccount reports whether cfg authenticates as a service account in kube-system, whose
+// Lease requests API Priority and Fairness treats specially. It returns false if the credentials
+// don't name their user.
 func isSystemAccount(cfg *rest.Config) bool {
 	user := cfg.Impersonate.UserName
 	if user == "" {
@@ -24,7 +25,8 @@ func isSystemAccount(cfg *rest.Config) bool {
 	return strings.HasPrefix(user, "system:serviceaccount:"+metav1.NamespaceSystem+":")
 }
 
-// subjectOf returns the user that a JSON Web Token names, empty for any other token. The token is not verified.
+// subjectOf returns the user that a JSON Web Token names, or "" for any other token. It doesn't
+// verify the token.
 func subjectOf(token string) string {
 	_, signed, _ := strings.Cut(token, ".")
 	encoded, _, _ := strings.Cut(signed, ".")

@@ -13,9 +13,12 @@ import (
 	"k8s.io/klog/v2"
 )
 
+// This file detects a cache whose resource version is higher than the API server's, as happens after
+// etcd is restored from a backup. Such a cache may hold objects that no longer exist.
+
 const (
-	// behindLimit is how long the API server may be behind a cache. Behind a load balancer, the revision of kine can
-	// step back for a second.
+	// behindLimit is how long the API server may be behind a cache. Behind a load balancer, the
+	// revision of kine (the etcd substitute of k3s) can step back for a second.
 	behindLimit = 10 * time.Second
 	// gatePoll is how often a closed Gate looks at the caches.
 	gatePoll = 50 * time.Millisecond
@@ -28,8 +31,9 @@ const unusedName = "csi-provisioner-version-check"
 // consistent read. The name lets etcd look up one key, whereas a limit alone makes it count them all.
 var versionQuery = metav1.ListOptions{FieldSelector: "metadata.name=" + unusedName, Limit: 1}
 
-// currentVersion returns the current resource version of the API server. seen is one that the cache had before the call.
-// Versions only grow, so if that one is higher, it waits for the API server. After behindLimit it calls onAhead.
+// currentVersion returns the API server's current resource version. seen is a version that the
+// cache had before the call. If that is higher, the cache is ahead, and currentVersion waits for
+// the API server to reach it. After behindLimit, it calls onAhead and returns an error.
 func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error) {
 	var behindSince time.Time
 	for {
@@ -42,10 +46,12 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 		if err != nil {
 			return "", fmt.Errorf("list of %s: %w", c.name, err)
 		}
+
 		current := accessor.GetResourceVersion()
 		if order, err := resourceversion.CompareResourceVersion(seen, current); err != nil || order <= 0 {
-			return current, nil //nolint:nilerr // versions that cannot be compared prove nothing
+			return current, nil //nolint:nilerr // Versions that can't be compared prove nothing.
 		}
+
 		c.distrust()
 		if behindSince.IsZero() {
 			behindSince = time.Now()
@@ -58,6 +64,7 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 			c.onAhead(err)
 			return "", err
 		}
+
 		select {
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
@@ -66,8 +73,8 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 	}
 }
 
-// distrust makes the cache list again. That is needed even if the API server reaches its version, because a restored
-// etcd does so with other changes.
+// distrust makes the cache list again. That is needed even if the API server reaches the cache's
+// version later, because a restored etcd reuses those versions for different changes.
 func (c *Cache) distrust() {
 	c.catchUp.noteAhead()
 	c.distrusted.Store(true)
@@ -76,7 +83,8 @@ func (c *Cache) distrust() {
 	}
 }
 
-// checkNotAhead returns an error unless the API server has reached the version from which a list or watch continues.
+// checkNotAhead returns an error unless the API server has reached the version from which a list or
+// watch would continue.
 func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
 	if c.onAhead == nil || version == "" || version == anyVersion {
 		return nil
@@ -85,20 +93,22 @@ func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
 	return err
 }
 
-// Gate blocks while a cache that was ahead of the API server has not listed again. It returns an error only if ctx ends
-// first. It is a loop.Config.Gate.
+// Gate blocks while a cache that was ahead of the API server has not listed again. It returns an
+// error only if ctx ends first. Use it as loop.Config.Gate to pause a controller's workers.
 func (i *Informers) Gate(ctx context.Context) error {
 	if i.trusted() {
 		return nil
 	}
-	return wait.PollUntilContextCancel(ctx, gatePoll, false, func(context.Context) (bool, error) { return i.trusted(), nil })
+	return wait.PollUntilContextCancel(ctx, gatePoll, false, func(context.Context) (bool, error) {
+		return i.trusted(), nil
+	})
 }
 
 func (i *Informers) trusted() bool {
 	return !slices.ContainsFunc(i.builtIn(), func(c *Cache) bool { return c.distrusted.Load() && !c.forbidden() })
 }
 
-// reportAhead ends Supervise with the first error.
+// reportAhead passes err to Supervise, unless an earlier error is still waiting there.
 func (i *Informers) reportAhead(err error) {
 	select {
 	case i.ahead <- err:
@@ -106,8 +116,9 @@ func (i *Informers) reportAhead(err error) {
 	}
 }
 
-// Supervise returns an error when a cache has been ahead of the API server for ten seconds, and nil when ctx ends. This is
-// checked by CatchUp and whenever a watch is resumed. After an error nothing in memory can be trusted: the process must exit.
+// Supervise returns an error when a cache has been ahead of the API server for ten seconds, or nil
+// when ctx ends. The caches are checked by CatchUp and whenever a watch is resumed. After an error,
+// nothing in memory can be trusted, and the process must exit.
 func (i *Informers) Supervise(ctx context.Context) error {
 	select {
 	case err := <-i.ahead:

@@ -11,6 +11,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
+// This file helps a new leader find out sooner that a cache has all the writes of its predecessor.
+// The target is the resource version that the API server had when Informers.CatchUp asked for it.
+
 const (
 	// bookmarkWatchSeconds is the timeout of a watch whose purpose is to get a bookmark. The API
 	// server sends one about two seconds before a watch times out, and otherwise once a minute.
@@ -21,9 +24,9 @@ const (
 	ownBookmarkLimit = 2 * time.Minute
 )
 
-// catchUpByBookmark makes it enough for the cache to have the last change of its resource, if a second
-// watch shows which one that is. The target counts the writes to all resources, so a cache can have
-// every change and still not reach it until its own watch gets a bookmark.
+// catchUpByBookmark opens a second watch to find the last change to the cache's resource before
+// target. The cache then counts as caught up once it has that change. This helps because writes to any
+// resource raise the target, so a complete cache may not reach it until its own watch gets a bookmark.
 func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 	// A watch without a specific version would start from the present, and so hide deletions.
 	stored := c.GetIndexer().LastStoreSyncResourceVersion()
@@ -35,7 +38,8 @@ func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 	if err == nil && lastChange != target {
 		err = c.trustUntilNextChange(ctx, target, lastChange)
 	}
-	klog.FromContext(ctx).V(4).Info("Stopped the additional watch of a cache", "resource", c.name, "lastChange", lastChange, "err", err)
+	klog.FromContext(ctx).V(4).Info("Stopped the additional watch of a cache",
+		"resource", c.name, "lastChange", lastChange, "err", err)
 }
 
 // trustUntilNextChange lets lastChange stand in for the target for as long as it is the last one. The
@@ -55,8 +59,8 @@ func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange str
 	return err
 }
 
-// lastChangeBetween returns the version from which a cache that is at the version from has all
-// changes up to target. The watch bypasses the filter, which turns changes into bookmarks.
+// lastChangeBetween returns the version of the last change between from and target, or from if there
+// was none. Its watch bypasses the cache's filter, which would turn some changes into bookmarks.
 func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bookmarkWatchLimit)
 	defer cancel()

@@ -11,15 +11,23 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
-// boundPV is the stored form of a CSI volume of this driver that is simply in use. It has the fields
-// that differ from volume to volume, and a template with all others.
+// boundPV is the compact form in which the cache stores a CSI PersistentVolume of this driver that
+// is Bound and isn't being deleted. Only the fields that differ from volume to volume are kept
+// separately. The others are in a template that similar volumes share.
 type boundPV struct {
-	name, uid, resourceVersion, handle string
-	claimName, claimUID                string
-	claimNamespace                     unique.Handle[string]
-	created, bound                     metav1.Time
+	name            string
+	uid             string
+	resourceVersion string
+	handle          string
+	claimName       string
+	claimUID        string
+	claimNamespace  unique.Handle[string]
+	created         metav1.Time
+	// bound is the status.lastPhaseTransitionTime of the PersistentVolume.
+	bound metav1.Time
 
-	// path is that of the volume's directory, if it has one. It spares the index a conversion.
+	// path is the path of the volume's directory on a file server, if it has one. With it, the index
+	// by path doesn't have to decode the template.
 	path string
 
 	// template is the rest of the PersistentVolume, in protobuf. Equal templates are stored once,
@@ -34,15 +42,20 @@ func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
 	return isBound && hasOurHandle && pv.DeletionTimestamp == nil
 }
 
-// newBoundPV takes apart a result of trimmedPV, which must not be used afterwards.
+// newBoundPV converts a result of trimmedPV. It clears fields of pv, which must not be used afterwards.
 func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
 	path := directory.OfPV(pv).Path
 	claim := take(&pv.Spec.ClaimRef)
 	b := &boundPV{
-		name: take(&pv.Name), uid: string(take(&pv.UID)), resourceVersion: take(&pv.ResourceVersion),
-		handle: take(&pv.Spec.CSI.VolumeHandle), path: path,
-		claimNamespace: unique.Make(claim.Namespace), claimName: claim.Name, claimUID: string(claim.UID),
-		created: take(&pv.CreationTimestamp),
+		name:            take(&pv.Name),
+		uid:             string(take(&pv.UID)),
+		resourceVersion: take(&pv.ResourceVersion),
+		handle:          take(&pv.Spec.CSI.VolumeHandle),
+		path:            path,
+		claimNamespace:  unique.Make(claim.Namespace),
+		claimName:       claim.Name,
+		claimUID:        string(claim.UID),
+		created:         take(&pv.CreationTimestamp),
 	}
 	if !pv.Status.LastPhaseTransitionTime.IsZero() {
 		b.bound = *take(&pv.Status.LastPhaseTransitionTime)

@@ -26,28 +26,30 @@ const watchErrorInterval = 30 * time.Second
 
 // CacheConfig configures a Cache.
 type CacheConfig struct {
-	// Name is the resource with its API group: "persistentvolumeclaims", "csinodes.storage.k8s.io". Required.
+	// Name is the resource with its API group, such as "csinodes.storage.k8s.io". It is required.
 	Name string
-	// Example is an empty object of the watched type. Required.
+	// Example is an empty object of the watched type. It is required.
 	Example runtime.Object
-	// List and Watch read from the API server. Required.
-	List  func(context.Context, metav1.ListOptions) (runtime.Object, error)
+	// List lists the resource from the API server. It is required.
+	List func(context.Context, metav1.ListOptions) (runtime.Object, error)
+	// Watch starts a watch of the resource. It is required.
 	Watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
 	// Client is the client behind List and Watch; see cache.ToListWatcherWithWatchListSemantics.
 	Client any
-	// Trim removes unused fields from an object before it is stored. It may change the object and must accept its own
-	// result as input. Default: remove managedFields.
+	// Trim removes unused fields from an object before it is stored. It may change the object, and
+	// must accept its own result as input. By default, only managedFields are removed.
 	Trim cache.TransformFunc
-	// Indexers are the indexes, by name. Default: none.
+	// Indexers are the indexes of the cache, if it needs any.
 	Indexers cache.Indexers
-	// Resync is the resync period. Default: no resync.
+	// Resync is the resync period. By default, the cache doesn't resync.
 	Resync time.Duration
-	// FromWatchCache lists from the watch cache of the API server, which spares etcd when each node has this cache. Such
-	// a list has no pages, and the first may be old. Default: consistent lists.
+	// FromWatchCache replaces consistent lists with lists from the API server's watch cache, which spares
+	// etcd when every node runs this cache. Such a list has no pages, and the first may be stale.
 	FromWatchCache bool
 }
 
-// Cache is a shared informer that also records the last error of its watch. Its methods may be called concurrently.
+// Cache is a shared informer that also records the last error of its watch. It is safe for
+// concurrent use.
 type Cache struct {
 	cache.SharedIndexInformer
 	name  string
@@ -57,23 +59,27 @@ type Cache struct {
 	// listByName is list for a request that selects one name. For a namespaced resource it is limited
 	// to one namespace, because only then does the name stand for a single key in etcd.
 	listByName func(context.Context, metav1.ListOptions) (runtime.Object, error)
-	// optional means that the right to read the resource may be missing; see forbidden.
+	// optional means that the permission to read the resource may be missing; see forbidden.
 	optional bool
-	// required means that no controller starts before the cache has synced. A cache that only one feature needs is
-	// neither required nor optional.
+	// required means that no controller starts before the cache has synced. A cache that only one
+	// feature needs is neither required nor optional.
 	required bool
-	// onAhead is called when the cache is ahead of the API server. Nil means that this is not checked.
+	// onAhead is called when the cache's resource version stays ahead of the API server's, as after a
+	// restore of etcd. If it is nil, lists and watches skip that check.
 	onAhead func(error)
 
 	fromWatchCache bool
 	// startsFromWatchCache is fromWatchCache for the first list only.
 	startsFromWatchCache bool
-	reader               *listReader // for the resources that grow with the volumes; may be nil
+	// reader, if set, trims the objects of a list as they arrive. It is for resources that grow with
+	// the number of volumes.
+	reader *listReader
 
-	// startsWithPlainList is true until tryPlainList has run, and firstList holds its result until
-	// listAll takes that. Only the reflector uses them, one call at a time.
+	// startsWithPlainList is true until tryPlainList has tried an ordinary LIST in place of a
+	// streaming one. Only the reflector uses this field and the next, one call at a time.
 	startsWithPlainList bool
-	firstList           runtime.Object
+	// firstList holds the result of tryPlainList until listAll takes it.
+	firstList runtime.Object
 	// consistentUnless, if not nil, makes the list of tryPlainList a consistent one, and cancels that
 	// list when it is closed.
 	consistentUnless <-chan struct{}
@@ -81,26 +87,34 @@ type Cache struct {
 	cannotStream     <-chan struct{}
 	noteCannotStream func()
 
-	filter *filter // nil unless the cache has only what one node needs
+	// filter is set if the cache stores only the objects that one node needs.
+	filter *filter
 
-	// reusesEntries enables reuse. It needs a transform that never writes to its own result.
+	// reusesEntries enables Cache.reuse. It needs a transform that never writes to its own result.
 	reusesEntries bool
 
-	catchUp    catchUp
-	listedAny  atomic.Bool                     // a list with anyVersion has filled the cache
-	distrusted atomic.Bool                     // the cache was ahead of the API server, and has not listed since
-	watcher    atomic.Pointer[watch.Interface] // the last watch
-	justListed atomic.Bool                     // the next watch continues a list
-	// running is the context of RunWithContext, whose logger gets panics. Informers pass none to their callbacks.
+	catchUp catchUp
+	// listedAny means that a list with resourceVersion "0", which may be stale, has filled the cache.
+	listedAny atomic.Bool
+	// distrusted means that the cache was ahead of the API server, and has not listed since.
+	distrusted atomic.Bool
+	// watcher is the most recent watch.
+	watcher atomic.Pointer[watch.Interface]
+	// justListed means that the next watch continues from a list.
+	justListed atomic.Bool
+	// running is the context of RunWithContext, whose logger reports panics. It is stored because
+	// informers pass no context to their callbacks.
 	running atomic.Pointer[context.Context]
 
-	mu             sync.Mutex
-	lastErr        error     // nil if the watch has never failed
-	logged         time.Time // when a failure was last logged
-	forbiddenSince time.Time // the first 403 since the last successful request; zero for none
+	mu      sync.Mutex
+	lastErr error
+	// logged is when a failure of the watch was last logged.
+	logged time.Time
+	// forbiddenSince is the time of the first 403 since the last successful request, or zero.
+	forbiddenSince time.Time
 }
 
-// NewCache returns a cache; RunWithContext starts it.
+// NewCache returns a cache. Call RunWithContext to start it.
 func NewCache(cfg CacheConfig) (*Cache, error) {
 	if cfg.Name == "" || cfg.Example == nil || cfg.List == nil || cfg.Watch == nil {
 		return nil, errors.New("a cache needs Name, Example, List and Watch")
@@ -108,17 +122,22 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	if cfg.Trim == nil {
 		cfg.Trim = dropManagedFields
 	}
+
 	c := &Cache{name: cfg.Name, list: cfg.List, listByName: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
 	c.running.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
 	c.trim = c.guardTrim(cfg.Trim)
 	cannotStream := make(chan struct{})
 	c.cannotStream = cannotStream
 	c.noteCannotStream = sync.OnceFunc(func() { close(cannotStream) })
+
 	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
 		cache.ToListWatcherWithWatchListSemantics(lw, cfg.Client), cfg.Example,
-		cache.SharedIndexInformerOptions{ResyncPeriod: cfg.Resync, Indexers: c.guardIndexers(cfg.Indexers),
-			ObjectDescription: cfg.Name},
+		cache.SharedIndexInformerOptions{
+			ResyncPeriod:      cfg.Resync,
+			Indexers:          c.guardIndexers(cfg.Indexers),
+			ObjectDescription: cfg.Name,
+		},
 	)
 	if err := errors.Join(c.SetTransform(c.transform), c.SetWatchErrorHandlerWithContext(c.watchFailed)); err != nil {
 		return nil, fmt.Errorf("cache of %s: %w", cfg.Name, err)
@@ -139,7 +158,8 @@ func newTypedCache[L runtime.Object](client interface {
 	return NewCache(cfg)
 }
 
-// RunWithContext watches until ctx ends, and returns soon after. See loop.RunUntil for goroutines that may run longer.
+// RunWithContext watches until ctx ends, and returns soon after. The informer's goroutines may run
+// longer; see loop.RunUntil.
 func (c *Cache) RunWithContext(ctx context.Context) {
 	c.running.Store(&ctx)
 	loop.RunUntil(ctx, c.SharedIndexInformer.RunWithContext)
@@ -152,11 +172,12 @@ func dropManagedFields(obj any) (any, error) {
 	return obj, nil
 }
 
-// watchFailed stores the error for LastError and logs it.
+// watchFailed stores the error for LastError and logs it. Repeated failures are logged only at V(4).
 func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) {
 	if errors.Is(err, io.EOF) || apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
-		return // a watch ends like this regularly
+		return // These are normal ways for a watch to end.
 	}
+
 	now := time.Now()
 	forbidden := apierrors.IsForbidden(err)
 	tolerated := forbidden && c.optional
@@ -173,6 +194,7 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 		c.forbiddenSince = now
 	}
 	c.mu.Unlock()
+
 	switch logger := klog.FromContext(ctx); {
 	case repeated:
 		logger.V(4).Info("Watch failed", "resource", c.name, "reason", err.Error())
@@ -190,8 +212,9 @@ func (c *Cache) granted() {
 	c.forbiddenSince = time.Time{}
 }
 
-// forbidden reports whether the cache is optional and must be ignored, because its resource may not be read. Content
-// that it has still counts for a minute: an API server that is starting answers 403 too.
+// forbidden reports whether the cache is optional and must be ignored, because RBAC doesn't allow
+// reading its resource. A cache that has synced still counts for a minute after the first 403,
+// because an API server that is starting responds with 403 too.
 func (c *Cache) forbidden() bool {
 	c.mu.Lock()
 	since := c.forbiddenSince
@@ -202,7 +225,8 @@ func (c *Cache) forbidden() bool {
 // tried reports whether the cache is in sync or could not be read.
 func (c *Cache) tried() bool { return c.HasSynced() || c.LastError() != nil }
 
-// LastError returns the last error of the watch, nil if it has never failed. A later success does not reset it.
+// LastError returns the last error of the watch, or nil if it has never failed. A later success
+// doesn't reset it.
 func (c *Cache) LastError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -224,10 +248,11 @@ func advice(resource string, err error) string {
 	return "check that the API server can be reached"
 }
 
-// guard calls f and recovers a panic. Each watch event passes through it about ten times, so it allocates nothing.
+// guard calls f and recovers from a panic. It must not allocate, because each watch event passes
+// through it about ten times.
 func (c *Cache) guard(f func()) { loop.GuardFunc(*c.running.Load(), c.name, f) }
 
-// guardTrim recovers panics of trim. After a panic the object is stored as it is then.
+// guardTrim recovers from panics in trim. The object is then stored as trim has left it.
 func (c *Cache) guardTrim(trim cache.TransformFunc) cache.TransformFunc {
 	return func(obj any) (trimmed any, err error) {
 		trimmed = obj
@@ -236,7 +261,7 @@ func (c *Cache) guardTrim(trim cache.TransformFunc) cache.TransformFunc {
 	}
 }
 
-// guardIndexers recovers panics of the index functions. After a panic the object is missing in that index.
+// guardIndexers recovers from panics in the index functions. The object is then left out of that index.
 func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
 	guarded := cache.Indexers{}
 	for name, index := range indexers {
@@ -248,9 +273,9 @@ func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
 	return guarded
 }
 
-// AddEventHandler differs from that of the informer in two ways. If an object was deleted and recreated while the watch
-// was interrupted, the handler gets a deletion and an addition instead of an update. And panics of the handler are
-// recovered; see loop.Guard.
+// AddEventHandler differs from the informer's method in two ways. If an object was deleted and
+// recreated while the watch was interrupted, the handler gets a deletion and an addition instead of
+// an update. In addition, panics in the handler are recovered; see loop.Guard.
 func (c *Cache) AddEventHandler(handler cache.ResourceEventHandler) (cache.ResourceEventHandlerRegistration, error) {
 	return c.SharedIndexInformer.AddEventHandler(&eventHandler{c, handler})
 }
@@ -277,7 +302,7 @@ func (h *eventHandler) OnUpdate(before, after any) {
 	h.OnAdd(after, false)
 }
 
-// OnDelete calls the handler, unless the object has only left the cache.
+// OnDelete calls the handler, unless the object still exists and the filter has merely evicted it.
 func (h *eventHandler) OnDelete(obj any) {
 	if identity(obj) == evictedUID {
 		return
@@ -285,10 +310,10 @@ func (h *eventHandler) OnDelete(obj any) {
 	h.cache.guard(func() { h.next.OnDelete(obj) })
 }
 
-// identity returns the UID of an object, "" if it has none.
+// identity returns the UID of an object, or "" if it has none.
 func identity(obj any) types.UID {
 	if short, ok := obj.(*shortClaim); ok {
-		return types.UID(short.uid) // GetObjectMeta would allocate
+		return types.UID(short.uid) // GetObjectMeta would allocate.
 	}
 	object, err := meta.Accessor(obj)
 	if err != nil {

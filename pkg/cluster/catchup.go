@@ -12,10 +12,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
+// This file tells a new leader when its caches have caught up, which means that they contain all
+// writes of the previous leader. HasSynced doesn't prove that, because a standby's watch may lag.
+
 // Resource names a cache of Informers for CaughtUp.
 type Resource int
 
-// The resources of Informers.CaughtUp.
+// These are the resources that Informers.CaughtUp accepts.
 const (
 	Claims Resource = iota
 	PVs
@@ -25,10 +28,12 @@ const (
 // catchUpRetry is the pause after a failed read of the current version.
 const catchUpRetry = time.Second
 
-// CatchUp reads from the API server the resource version that each cache must reach for CaughtUp. It retries until it has
-// all of them or ctx ends. Call it after WaitForSync, and after this process has become the leader: then the changes of
-// earlier processes are older than these versions. Watches that let a cache catch up sooner continue
-// in the background for about two minutes at most, or until ctx ends.
+// CatchUp asks the API server for the resource version that each cache must reach for CaughtUp. It
+// retries until it has all of them or ctx ends. Call it after WaitForSync, and after this process
+// has become the leader, so that the changes of earlier processes are older than these versions.
+//
+// Watches that let a cache catch up sooner continue in the background for about two minutes at
+// most, or until ctx ends.
 func (i *Informers) CatchUp(ctx context.Context) {
 	var reading sync.WaitGroup
 	for _, c := range []*Cache{i.claims, i.pvs, i.attachments} {
@@ -39,9 +44,9 @@ func (i *Informers) CatchUp(ctx context.Context) {
 	reading.Wait()
 }
 
-// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the watch cache of the API server. It
-// is for a process that may be a standby: its caches must catch up in any case, so a consistent list would prove nothing,
-// and from a slow etcd it takes many round trips. Call it before Run.
+// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the API server's watch
+// cache. It is for a process that may be a standby, whose caches must catch up in any case. A consistent
+// list would prove nothing there, and takes many round trips to a slow etcd. Call it before Run.
 func (i *Informers) StartFromWatchCache() {
 	i.claims.startsFromWatchCache = true
 	i.pvs.startsFromWatchCache = true
@@ -52,19 +57,23 @@ func (i *Informers) StartFromWatchCache() {
 	i.claims.consistentUnless = i.classes.cannotStream
 }
 
-// mayBeOld reports whether a cache that is in sync may lack changes from before the start of the work.
+// mayBeOld reports whether a cache that has synced may still lack changes from before this process
+// began to work.
 func (i *Informers) mayBeOld(c *Cache) bool { return !i.noStandby || c.listedAny.Load() }
 
 // readVersion is CatchUp for one cache.
 func (c *Cache) readVersion(ctx context.Context) {
 	_ = wait.PollUntilContextCancel(ctx, catchUpRetry, true, func(ctx context.Context) (bool, error) {
 		if c.forbidden() {
-			c.catchUp.skip() // if the right is granted later, a new list fills the cache
+			c.catchUp.skip() // If the permission is granted later, a new list fills the cache.
 			return true, nil
 		}
+
 		version, err := c.currentVersion(ctx, c.LastSyncResourceVersion())
 		if err != nil {
-			klog.FromContext(ctx).V(2).Info("Cannot read the current resource version, using live reads instead of the cache", "resource", c.name, "err", err)
+			klog.FromContext(ctx).V(2).Info(
+				"Cannot read the current resource version, using live reads instead of the cache",
+				"resource", c.name, "err", err)
 			return false, nil
 		}
 		c.catchUp.setTarget(version)
@@ -73,9 +82,10 @@ func (c *Cache) readVersion(ctx context.Context) {
 	})
 }
 
-// CaughtUp reports whether the cache has everything that happened before CatchUp was called; true for a resource that is
-// not watched. Until then, read from the API server before an irreversible step. Do not wait for it: the cache of a resource
-// that seldom changes may get its next version from a bookmark after a minute.
+// CaughtUp reports whether the cache has everything that happened before CatchUp was called. It
+// returns true for a resource that isn't watched. While it returns false, read from the API server
+// before an irreversible step. Don't wait for it, because the cache of a resource that seldom
+// changes may get its next version only from a bookmark, a minute later.
 func (i *Informers) CaughtUp(resource Resource) bool {
 	c := map[Resource]*Cache{Claims: i.claims, PVs: i.pvs, Attachments: i.attachments}[resource]
 	switch {
@@ -87,12 +97,14 @@ func (i *Informers) CaughtUp(resource Resource) bool {
 	return !i.mayBeOld(c) || c.catchUp.reached(c.GetIndexer().LastStoreSyncResourceVersion)
 }
 
-// catchUp compares the resource version of a cache with a target: the version that the API server had when this process
-// became the leader. Until the cache has reached it, its content may be arbitrarily old, because the watch of a standby may
-// have been interrupted, or because it comes from a watch cache. The zero value has not caught up. Its methods may be called concurrently.
+// catchUp compares the resource version of a cache with a target, which is the version that the API
+// server had when this process became the leader. Until the cache reaches it, its content may be
+// arbitrarily old, because the watch of a standby may have been interrupted, or because its list
+// came from a watch cache. The zero value has not caught up. It is safe for concurrent use.
 type catchUp struct {
-	mu      sync.Mutex
-	version string // the target; "" until it is read
+	mu sync.Mutex
+	// version is the target. It is empty until it has been read.
+	version string
 	done    bool
 	// lastChange is a version below the target, after which the resource is known not to have changed.
 	// It is empty while there is none.
@@ -127,15 +139,15 @@ func (u *catchUp) noteAhead() {
 	u.wasAhead = true
 }
 
-// skip says that there is nothing to catch up with.
+// skip marks the cache as caught up without a target.
 func (u *catchUp) skip() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.done = true
 }
 
-// reached reports whether the cache has reached the target or lastChange. stored returns its resource
-// version, "" if that is unknown. Versions that cannot be compared are not reached.
+// reached reports whether the cache has reached the target or lastChange. stored returns the cache's
+// resource version, or "" if that is unknown. Versions that can't be compared count as not reached.
 func (u *catchUp) reached(stored func() string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()

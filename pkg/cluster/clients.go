@@ -21,41 +21,48 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
-// ClientConfig configures the clients. Limits with the zero value get the default of their field.
+// ClientConfig configures the sidecar's clients for the API server. Limits that are zero get a default.
 type ClientConfig struct {
-	// Version of this program, for the user agent. "" means unknown.
+	// Version is the version of this program, for the user agent. It may be empty.
 	Version string
-	// Provisioning limits each of the clients Core, BeforeSave, Metadata, Snapshot and Gateway (--kube-api-qps and
-	// --kube-api-burst). The limits of Deletion and Operations follow from it. Default: that of FleetLimits.
+	// Provisioning limits each of the clients Core, BeforeSave, Metadata, Snapshot and Gateway
+	// (--kube-api-qps and --kube-api-burst). The limits of Deletion and Operations are derived from
+	// it. It defaults to FleetLimits.Provisioning.
 	Provisioning Limits
-	// Capacity limits the client Capacity (--kube-api-capacity-qps and -burst). Default: that of FleetLimits.
+	// Capacity limits the Capacity client (--kube-api-capacity-qps and --kube-api-capacity-burst). It
+	// defaults to FleetLimits.Capacity.
 	Capacity Limits
-	// Events limits the client Events. Default: Provisioning, but at least 20 QPS with a burst of 100.
+	// Events limits the Events client. It defaults to Provisioning, but to at least 20 QPS with a
+	// burst of 100.
 	Events Limits
-	// OperationsConnection gives the client Operations a connection of its own. In a burst, the writes of Leases and of
-	// PersistentVolumes together exceed the streams of one, and each request beyond them dials another.
+	// OperationsConnection gives the Operations client its own connection. In a burst, the writes of
+	// Leases and PersistentVolumes together exceed the HTTP/2 streams of one connection, and each
+	// further request would dial a new one.
 	OperationsConnection bool
 }
 
-// Clients are clients for the API server, by purpose. Each has its own rate limiter. They may be used concurrently.
+// Clients has a client for each purpose, each with its own rate limiter. They are safe for
+// concurrent use.
 type Clients struct {
-	// Core is for built-in resources: reads, and writes of claims and PersistentVolumes.
+	// Core reads built-in resources, and writes claims and PersistentVolumes.
 	Core kubernetes.Interface
 	// Events only writes events.
 	Events kubernetes.Interface
-	// Lease is for leader election. It has no rate limit, and the other clients pause while its updates are held up.
+	// Lease is for leader election. It has no rate limit, and the other clients pause while its
+	// updates are held up.
 	Lease kubernetes.Interface
-	// Operations is for the Leases of operations.
+	// Operations is for the Leases that record CreateVolume calls, so that a crash can't leak a volume.
 	Operations kubernetes.Interface
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
 	// BeforeSave reads a PVC before it gets storage that may have older files. With Core, those reads
 	// would halve the rate of such volumes, and with Deletion, they would wait behind failing deletions.
 	BeforeSave kubernetes.Interface
-	// Caches lists and watches. It needs no rate limit: a cache sends one request at a time, and backs off after errors.
+	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
+	// and backs off after errors.
 	Caches kubernetes.Interface
-	// Background is for requests that must not delay provisioning: finalizers of existing PersistentVolumes, the clean-up
-	// after lost nodes, and access reviews. Its limits are backgroundLimits.
+	// Background is for requests that must not delay provisioning: finalizers of existing PersistentVolumes,
+	// the cleanup after lost nodes, and access reviews. Its limits are backgroundLimits.
 	Background kubernetes.Interface
 	// Capacity is for CSIStorageCapacity objects.
 	Capacity kubernetes.Interface
@@ -68,27 +75,30 @@ type Clients struct {
 	// Gateway is for ReferenceGrants.
 	Gateway gatewayclient.GatewayV1beta1Interface
 
-	// SharesElectionPriority is set for a service account of kube-system. Kubernetes puts its gets, creates and updates of any
-	// Lease on the priority level of the control plane's leader elections, where requests queue and are not refused.
+	// SharesElectionPriority is true for a service account in kube-system. API Priority and Fairness
+	// puts such an account's gets, creates and updates of any Lease on the priority level of the
+	// control plane's leader elections, where requests are queued instead of refused.
 	SharesElectionPriority bool
 }
 
-// backgroundLimits has no flag.
+// backgroundLimits are fixed. No flag changes them.
 var backgroundLimits = Limits{QPS: 5, Burst: 10}
 
-// snapshotPollLimits has no flag.
+// snapshotPollLimits are fixed too.
 var snapshotPollLimits = Limits{QPS: 10, Burst: 10}
 
-// deletionLimits allow two reads, of PersistentVolume and claim, for each write of the core client.
+// deletionLimits allows two reads, of a PersistentVolume and its claim, for each write of the core
+// client.
 func deletionLimits(core Limits) Limits {
 	return Limits{QPS: 2 * core.QPS, Burst: 2 * core.Burst}
 }
 
-// operationLimits allow a record for each PersistentVolume that the core client can create, beside all renewals.
+// operationLimits allows the writes of one Lease for each PersistentVolume that the core client can
+// create, in addition to the renewals of all Leases.
 func operationLimits(core Limits) Limits {
 	const (
-		writesPerRecord = 3   // to create, clear and delete a Lease
-		renewals        = 100 // per second, the most that the store of operations sends
+		writesPerRecord = 3   // A Lease is created, cleared and deleted.
+		renewals        = 100 // Package operations sends at most this many per second.
 	)
 	if core.QPS < 0 {
 		return core
@@ -98,7 +108,8 @@ func operationLimits(core Limits) Limits {
 
 const contentTypeProtobuf = "application/vnd.kubernetes.protobuf"
 
-// NewClients returns the clients. It sends no request and does not change cfg. The error names every invalid limit.
+// NewClients returns the clients. It sends no request and doesn't change cfg. Its error names every
+// invalid limit.
 func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	if cfg == nil {
 		return nil, errors.New("no rest.Config")
@@ -123,6 +134,8 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		fallback := &connectionFallback{main: direct.Transport}
 		leases = intercept(leases, fallback.send)
 	}
+
+	// The clients share these connections, and differ in the middleware that decides which requests wait.
 	var renewals renewalPriority
 	shared := intercept(direct, renewals.yield)
 	claims := claimPriority{batcher: batcher}
@@ -161,7 +174,8 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	return c, nil
 }
 
-// addJSONClients sets the clients for metadata and for custom resources, which the API server serves only as JSON.
+// addJSONClients sets the clients that use JSON. They are for metadata, and for custom resources,
+// which the API server doesn't serve as protobuf.
 func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.Client) (err error) {
 	json := func() *rest.Config {
 		return limited(cfg, limits, runtime.ContentTypeJSON)
@@ -189,7 +203,8 @@ func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher)
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s", cmp.Or(version, "unknown"), platform)
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {
-		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext // the default of client-go
+		// This is client-go's default dialer.
+		c.Dial = (&net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second}).DialContext
 	}
 	c.Dial = batcher.Dial(c.Dial)
 	c.Wrap(batcher.Wrap)
@@ -258,7 +273,8 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	return c
 }
 
-// limited returns a copy of cfg with content type and one rate limiter for all API groups of a clientset.
+// limited returns a copy of cfg that has the content type, and a single rate limiter for all API
+// groups of a clientset.
 func limited(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
 	c := rest.CopyConfig(cfg)
 	c.QPS = limits.QPS

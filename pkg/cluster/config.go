@@ -18,18 +18,19 @@ import (
 
 // Address locates the API server. The zero value means the in-cluster configuration.
 type Address struct {
-	// Kubeconfigs are paths in order of precedence. Several files are merged as kubectl merges them. Empty: none.
+	// Kubeconfigs are the paths of kubeconfig files, in order of precedence. They are merged as in kubectl.
 	Kubeconfigs []string
 	// Master is the URL of the server (--master). It overrides the one in the kubeconfig.
 	Master string
-	// Context is the context of the kubeconfig to use; empty means its current one.
+	// Context is the kubeconfig context to use. It defaults to the current context.
 	Context string
-	// As is the user to impersonate; empty means none.
+	// As is the user to impersonate, if any.
 	As string
 }
 
-// RESTConfig returns the client configuration: from the kubeconfig, else from Master alone, else from the pod's service
-// account. It reads files and sends no request. NewClients sets rate limits and user agent on copies of the result.
+// RESTConfig returns the client configuration. It uses the kubeconfig if there is one, otherwise
+// Master alone, and otherwise the pod's service account. It reads files, but sends no request.
+// NewClients sets the rate limits and the user agent on copies of the result.
 func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 	if simulation := host.Simulated(ctx); simulation != nil {
 		return &rest.Config{Host: "http://simulation.invalid", Transport: simulation.API}, nil
@@ -47,6 +48,7 @@ func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 		config.Impersonate.UserName = from.As
 		return config, nil
 	}
+
 	config, err := kubeconfig.ClientConfig()
 	switch {
 	case err == nil:
@@ -59,8 +61,8 @@ func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 	return nil, fmt.Errorf("kubeconfig %q: %w", path, err)
 }
 
-// Namespace returns the namespace of the kubeconfig's context; "default" if it has none, and without a kubeconfig. It
-// reads files and sends no request.
+// Namespace returns the namespace of the kubeconfig's context, or "default" if that has none or
+// there is no kubeconfig. It reads files, but sends no request.
 func Namespace(ctx context.Context, from Address) (string, error) {
 	kubeconfig, path := from.kubeconfig(ctx)
 	if path == "" {
@@ -73,14 +75,18 @@ func Namespace(ctx context.Context, from Address) (string, error) {
 	return namespace, nil
 }
 
-// kubeconfig returns the kubeconfig with the overrides of a, and its path or list of paths; "" means that there is none.
+// kubeconfig returns the kubeconfig with the overrides of a, and its path or list of paths. The
+// path is empty if there is no kubeconfig.
 func (a Address) kubeconfig(ctx context.Context) (clientcmd.ClientConfig, string) {
 	rules := &clientcmd.ClientConfigLoadingRules{
-		Precedence: a.Kubeconfigs, WarnIfAllMissing: true,
-		Warner: func(err error) { klog.FromContext(ctx).Info("Kubeconfig is not complete", "reason", err.Error()) },
+		Precedence:       a.Kubeconfigs,
+		WarnIfAllMissing: true,
+		Warner: func(err error) {
+			klog.FromContext(ctx).Info("Kubeconfig is not complete", "reason", err.Error())
+		},
 	}
 	if len(a.Kubeconfigs) == 1 {
-		rules.ExplicitPath = a.Kubeconfigs[0] // then a missing file is an error
+		rules.ExplicitPath = a.Kubeconfigs[0] // This makes a missing file an error.
 	}
 	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{
 		CurrentContext: a.Context,
@@ -91,7 +97,8 @@ func (a Address) kubeconfig(ctx context.Context) (clientcmd.ClientConfig, string
 
 // Limits are the rate limits of one client.
 type Limits struct {
-	// QPS is requests per second, at most MaxQPS; 0 means client-go's default of 5, a negative value means no limit.
+	// QPS is the number of requests per second, at most MaxQPS. Zero means client-go's default of 5,
+	// and a negative value means no limit.
 	QPS float32
 	// Burst is the size of the token bucket; it must be above zero unless QPS is negative.
 	Burst int
@@ -100,7 +107,7 @@ type Limits struct {
 // Validate returns an error if the limits are invalid. The zero value is valid: it means a default.
 func (l Limits) Validate() error {
 	switch {
-	case l.QPS != l.QPS || l.QPS > MaxQPS || l.QPS < -MaxQPS: //nolint:gocritic // NaN is the one value that differs from itself
+	case l.QPS != l.QPS || l.QPS > MaxQPS || l.QPS < -MaxQPS: //nolint:gocritic // Only NaN differs from itself.
 		return fmt.Errorf("the rate must be a number from %.0f to %.0f, got %v", -MaxQPS, MaxQPS, l.QPS)
 	case l.QPS >= 0 && l.Burst <= 0 && l != (Limits{}):
 		return fmt.Errorf("the burst must be above zero unless the rate is negative, got %d", l.Burst)
@@ -110,15 +117,17 @@ func (l Limits) Validate() error {
 
 // DefaultLimits are the defaults of the rate limit flags.
 type DefaultLimits struct {
-	// Provisioning is for --kube-api-qps and --kube-api-burst, Capacity for --kube-api-capacity-qps and -burst.
-	Provisioning, Capacity Limits
+	// Provisioning is for --kube-api-qps and --kube-api-burst.
+	Provisioning Limits
+	// Capacity is for --kube-api-capacity-qps and --kube-api-capacity-burst.
+	Capacity Limits
 }
 
 var (
-	// CentralLimits are for a single instance that serves the cluster. API Priority and Fairness protects the API server:
-	// the clients slow down when it answers 429.
+	// CentralLimits are for a single instance that serves the whole cluster. API Priority and Fairness
+	// protects the API server, because the clients slow down when it responds with 429.
 	CentralLimits = DefaultLimits{Provisioning: Limits{QPS: 50, Burst: 100}, Capacity: Limits{QPS: 10, Burst: 20}}
-	// FleetLimits are for node deployment, where the requests of all nodes add up.
+	// FleetLimits are for --node-deployment, where each node runs an instance and their requests add up.
 	FleetLimits = DefaultLimits{Provisioning: Limits{QPS: 5, Burst: 10}, Capacity: Limits{QPS: 1, Burst: 5}}
 )
 

@@ -19,7 +19,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// client is a clientset whose most used API groups decode with codecs.
+// client is a clientset that reports each watch event to package readbatch, which saves CPU time by
+// batching reads during a burst of events. It does so by decoding its most used API groups with codecs.
 type client struct {
 	kubernetes.Interface
 	core         coreclient.CoreV1Interface
@@ -37,6 +38,7 @@ func newClient(config *rest.Config, transport *http.Client, serializer codecs) (
 	if c.Interface, err = kubernetes.NewForConfigAndClient(config, transport); err != nil {
 		return nil, err
 	}
+
 	group := func(path string, version schema.GroupVersion) rest.Interface {
 		config := *config
 		config.APIPath = path
@@ -46,16 +48,18 @@ func newClient(config *rest.Config, transport *http.Client, serializer codecs) (
 		err = errors.Join(err, groupErr)
 		return made
 	}
+
 	c.core = coreclient.New(group("/api", corev1.SchemeGroupVersion))
 	c.storage = storageclient.New(group("/apis", storagev1.SchemeGroupVersion))
 	c.coordination = coordinationclient.New(group("/apis", coordinationv1.SchemeGroupVersion))
 	return c, err
 }
 
-// codecs are those of client-go. They also report the objects of watch events, from which readbatch detects a burst.
+// codecs wraps the codecs of client-go, and also reports the object of each watch event.
 type codecs struct {
 	runtime.NegotiatedSerializer
-	mediaTypes []runtime.SerializerInfo // read for each request
+	// mediaTypes is built in advance, because it is read for each request.
+	mediaTypes []runtime.SerializerInfo
 }
 
 // newCodecs returns codecs that call observe with the UID of the object of each watch event in protobuf.
@@ -78,7 +82,8 @@ type observingSerializer struct {
 	observe func(uid string)
 }
 
-// Decode implements runtime.Decoder. Typed clients pass into for a response, but not for the object of a watch event.
+// Decode implements runtime.Decoder. It recognizes the object of a watch event by a nil into, which
+// typed clients set only for an ordinary response.
 func (s observingSerializer) Decode(
 	data []byte, defaults *schema.GroupVersionKind, into runtime.Object,
 ) (runtime.Object, *schema.GroupVersionKind, error) {

@@ -18,7 +18,7 @@ import (
 // Deprecated: Use events.Writer.
 type Events struct{ *events.Writer }
 
-// NewEvents returns Events; Run writes them.
+// NewEvents returns an Events, whose Run method writes the events.
 //
 // Deprecated: Use events.NewWriter.
 func NewEvents(ctx context.Context, client kubernetes.Interface) *Events {
@@ -45,8 +45,8 @@ func (e *Events) QuietRecorder(component string) *Recorder {
 // Deprecated: Use events.Component.
 func Component(driver, hostname string) string { return events.Component(driver, hostname) }
 
-// PVsByClaimName is PVsByHandle for the PersistentVolumes whose claimRef has this namespace and name, with any UID, and
-// whose volume handle contains the name.
+// PVsByClaimName returns the PersistentVolumes whose claimRef has this namespace and name, with any
+// UID, and whose volume handle contains the name. They are sorted by name.
 //
 // Deprecated: such volumes need not share anything, and each call iterates over all PersistentVolumes.
 func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
@@ -80,5 +80,7 @@ func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim
 //
 // Deprecated: Use WaitingClaimsOf.
 func (i *Informers) PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
-	return slices.DeleteFunc(i.WaitingClaimsOf(class), func(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != "" })
+	return slices.DeleteFunc(i.WaitingClaimsOf(class), func(claim *corev1.PersistentVolumeClaim) bool {
+		return claim.Spec.VolumeName != ""
+	})
 }

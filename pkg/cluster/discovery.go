@@ -11,16 +11,19 @@ import (
 	"k8s.io/client-go/discovery"
 )
 
-// HasKind reports whether the API server serves kind in groupVersion. An unknown group or version is not an error. After
-// an error it is unknown whether the kind is served.
+// HasKind reports whether the API server serves kind in groupVersion. An unknown group or version
+// is not an error. After an error, it is unknown whether the kind is served.
 func HasKind(ctx context.Context, client discovery.ServerResourcesInterface, groupVersion, kind string) (bool, error) {
 	resource, err := resourceOf(ctx, client, groupVersion, kind)
 	return resource != "", err
 }
 
-// resourceOf returns the resource name of a kind; "" means that the server does not serve it.
-func resourceOf(ctx context.Context, client discovery.ServerResourcesInterface, groupVersion, kind string) (string, error) {
-	list, err := discovery.ToServerResourcesInterfaceWithContext(client).ServerResourcesForGroupVersionWithContext(ctx, groupVersion)
+// resourceOf returns the resource name of a kind, or "" if the API server doesn't serve it.
+func resourceOf(
+	ctx context.Context, client discovery.ServerResourcesInterface, groupVersion, kind string,
+) (string, error) {
+	list, err := discovery.ToServerResourcesInterfaceWithContext(client).
+		ServerResourcesForGroupVersionWithContext(ctx, groupVersion)
 	switch {
 	case apierrors.IsNotFound(err):
 		return "", nil
@@ -29,8 +32,9 @@ func resourceOf(ctx context.Context, client discovery.ServerResourcesInterface, 
 	case list == nil:
 		return "", nil
 	}
+
 	i := slices.IndexFunc(list.APIResources, func(r metav1.APIResource) bool {
-		// Subresources have the kind of what they return: persistentvolumeclaims/status.
+		// A subresource, such as persistentvolumeclaims/status, has the kind of the object that it returns.
 		return r.Kind == kind && !strings.Contains(r.Name, "/")
 	})
 	if i < 0 {

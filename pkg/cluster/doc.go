@@ -1,8 +1,7 @@
-// Package cluster accesses the API server: rate-limited clients, informer caches with trimmed objects, updates that
-// retry on conflict, finalizers, access reviews, the owner of the capacity objects, and discovery.
-// It takes a rest.Config and the driver's name. Objects from its caches are read-only.
-// It never writes an object from a cache, never patches a claim and never reports an object as absent after a failed
-// read.
+// Package cluster connects the sidecar to the API server. Given a rest.Config and the driver's name,
+// it provides rate-limited clients, informer caches with trimmed objects, and helpers for single
+// requests. Objects from its caches are read-only. The package never writes such an object back,
+// never patches a claim (PVC), and never reports an object as absent after a failed read.
 //
 // # The ordinary path
 //

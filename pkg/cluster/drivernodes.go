@@ -12,14 +12,17 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// DriverNodes lists the nodes on which a driver is registered, from their CSINodes. The watch starts with the first call
-// of Ready or Nodes, because in node deployment most instances never need it. Its methods may be called concurrently.
+// DriverNodes lists the nodes on which a CSI driver is registered, according to their CSINodes. The
+// watch starts with the first call of Ready or Nodes, because with --node-deployment most instances
+// never need it. It is safe for concurrent use.
 type DriverNodes struct {
 	driver string
 	cache  *Cache
 	once   sync.Once
-	needed chan struct{} // closed by the first call
-	until  time.Time     // the end of the wait for the first list; set before needed is closed
+	// needed is closed by the first call of Ready or Nodes.
+	needed chan struct{}
+	// until is when Ready stops waiting for the first list. It is set before needed is closed.
+	until time.Time
 }
 
 const (
@@ -28,26 +31,32 @@ const (
 	csiNodesTimeout = 5 * time.Second
 )
 
-// NewDriverNodes returns the DriverNodes of a driver; Run must be called for it.
+// NewDriverNodes returns the DriverNodes of a driver. The caller must also call Run.
 func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, error) {
-	has := func(node *storagev1.CSINode) bool {
+	hasDriver := func(node *storagev1.CSINode) bool {
 		return slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
 	}
+
 	c, err := newTypedCache(client.StorageV1().CSINodes(), CacheConfig{
-		Name: "csinodes.storage.k8s.io", Example: &storagev1.CSINode{}, Client: client, FromWatchCache: true,
+		Name:           "csinodes.storage.k8s.io",
+		Example:        &storagev1.CSINode{},
+		Client:         client,
+		FromWatchCache: true,
 		Trim: func(obj any) (any, error) {
 			node, ok := obj.(*storagev1.CSINode)
 			if !ok {
 				return obj, nil
 			}
-			kept := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion}}
-			if has(node) {
+			kept := &storagev1.CSINode{
+				ObjectMeta: metav1.ObjectMeta{Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion},
+			}
+			if hasDriver(node) {
 				kept.Spec.Drivers = []storagev1.CSINodeDriver{{Name: driver}}
 			}
 			return kept, nil
 		},
 		Indexers: cache.Indexers{indexDriver: func(obj any) ([]string, error) {
-			if node, ok := obj.(*storagev1.CSINode); ok && has(node) {
+			if node, ok := obj.(*storagev1.CSINode); ok && hasDriver(node) {
 				return []string{driver}, nil
 			}
 			return nil, nil
@@ -68,7 +77,8 @@ func (n *DriverNodes) Run(ctx context.Context) {
 	}
 }
 
-// Ready reports whether the nodes are known, or cannot be read. It becomes true at most five seconds after the first call.
+// Ready reports whether the wait for the nodes is over, because they are known, they can't be read,
+// or five seconds have passed since the first call.
 func (n *DriverNodes) Ready() bool {
 	n.once.Do(func() {
 		n.until = time.Now().Add(csiNodesTimeout)
@@ -77,11 +87,11 @@ func (n *DriverNodes) Ready() bool {
 	return n.cache.HasSynced() || n.cache.LastError() != nil || !time.Now().Before(n.until)
 }
 
-// Nodes returns the names of the nodes with the driver, in no order; nil while they are not known.
+// Nodes returns the names of the nodes that have the driver, in no order, or nil while they are unknown.
 func (n *DriverNodes) Nodes() []string {
 	if !n.Ready() || !n.cache.HasSynced() {
 		return nil
 	}
-	names, _ := n.cache.GetIndexer().IndexKeys(indexDriver, n.driver) // fails only for an index that does not exist
+	names, _ := n.cache.GetIndexer().IndexKeys(indexDriver, n.driver) // It fails only for an unknown index.
 	return names
 }

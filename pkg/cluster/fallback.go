@@ -8,13 +8,14 @@ import (
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 )
 
-// fallbackPeriod outlasts the 90 seconds after which client-go closes an idle connection, so that the next request
-// opens a new one.
+// fallbackPeriod is how long requests avoid a connection that has failed. It outlasts the 90 seconds
+// after which client-go closes an idle connection, so that the next request opens a new one.
 const fallbackPeriod = 2 * time.Minute
 
-// connectionFallback diverts the requests for operation Leases to the main connection after their own has failed.
-// Behind a load balancer, that one alone may lead to an API server that has lost etcd. Such a server still responds to
-// pings, and our retries would keep the connection open for good.
+// connectionFallback serves the client for the Leases that record CreateVolume calls, which has its own
+// connection. After a timeout or a 5xx there, it diverts requests to the main connection. Behind a load
+// balancer, the failed connection may be the only one that leads to an API server that has lost etcd.
+// Such a server still responds to pings, and our retries would keep the connection open for good.
 type connectionFallback struct {
 	main     http.RoundTripper
 	failedAt atomic.Pointer[time.Time]

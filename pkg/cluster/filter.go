@@ -11,6 +11,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
+// This file lets a sidecar that runs on every node cache only the PVs and PVCs that its node needs.
+// The API server can't select those, so the lists and watches of an informer are filtered here.
+
 // evictedUID marks the event that takes an object out of the cache although it still exists.
 // eventHandler passes it to no handler, so none can take it for a deletion. The API server chooses
 // all UIDs, so no real object has this one.
@@ -26,18 +29,20 @@ type filter struct {
 	needs   func(obj runtime.Object) bool
 	example runtime.Object
 
-	// held has the objects that the informer has got. Its store can't tell, because that lags.
+	// held names the objects that have been passed to the informer. Its store lags, so it can't tell.
 	held sets.Set[cache.ObjectName]
-	// listed has those of the current list. It is nil between lists.
+	// listed names the objects that the current list has passed on. It is nil between lists.
 	listed sets.Set[cache.ObjectName]
-	// leaving has those of held that are to be evicted.
+	// leaving names the held objects that are no longer needed, and are about to be evicted.
 	leaving sets.Set[cache.ObjectName]
 }
 
 // filterBy makes the cache store only the objects for which needs returns true, or panics.
 func (c *Cache) filterBy(example runtime.Object, needs func(obj runtime.Object) bool) {
 	c.filter = &filter{
-		example: example, held: sets.New[cache.ObjectName](), leaving: sets.New[cache.ObjectName](),
+		example: example,
+		held:    sets.New[cache.ObjectName](),
+		leaving: sets.New[cache.ObjectName](),
 		needs: func(obj runtime.Object) bool {
 			needed := true
 			c.guard(func() { needed = needs(obj) })
@@ -77,7 +82,7 @@ func (f *filter) admits(item runtime.Object) bool {
 	return true
 }
 
-// hold notes that the informer has got a version of an object.
+// hold notes that the informer has received a version of an object.
 func (f *filter) hold(name cache.ObjectName, needed bool) {
 	if f.listed != nil {
 		f.listed.Insert(name)
@@ -91,6 +96,7 @@ func (f *filter) hold(name cache.ObjectName, needed bool) {
 	}
 }
 
+// release notes that the informer no longer has an object.
 func (f *filter) release(name cache.ObjectName) {
 	if f.listed != nil {
 		f.listed.Delete(name)
@@ -131,11 +137,13 @@ func (f *filter) watch(ctx context.Context, source watch.Interface, options meta
 	return w
 }
 
-// filteredWatch changes its filter only after the reflector has taken an event. A watch can be
-// stopped at any time, and the next one then brings that event again.
+// filteredWatch is a watch whose events pass through a filter. It updates the filter only after the
+// reflector has received an event, because a watch can be stopped at any time, and the next one
+// then brings that event again.
 type filteredWatch struct {
 	*filter
-	events chan watch.Event // unbuffered
+	// events is unbuffered, so a completed send means that the reflector has the event.
+	events chan watch.Event
 	cancel context.CancelFunc
 	ended  chan struct{}
 }
@@ -199,8 +207,9 @@ func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object m
 	return sent
 }
 
-// evict takes the objects that are no longer needed out of the informer. Each event has the version
-// that the informer has already, because the watch resumes from that of its last event.
+// evict takes the objects that are no longer needed out of the informer, and returns false if the
+// watch has been stopped. Each event carries the version that the informer already has, because a
+// watch resumes from the version of its last event.
 func (w *filteredWatch) evict(ctx context.Context, version string) bool {
 	if w.listed != nil { // An object that a streaming list lacks at its end counts as deleted.
 		return true

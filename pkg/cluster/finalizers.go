@@ -28,13 +28,14 @@ const (
 	verbGet    = "get"
 )
 
-// PVFinalizers changes finalizers of PersistentVolumes with the verb patch, or with update if patch is not granted. The
-// ClusterRoles of external-provisioner before v5.0 grant neither, and some clusters still have them. Its methods may be
-// called concurrently.
+// PVFinalizers changes the finalizers of PersistentVolumes with the verb patch, or with update if
+// RBAC doesn't grant patch. The ClusterRoles of external-provisioner before v5.0 grant neither, and
+// some clusters still have them. It is safe for concurrent use.
 type PVFinalizers struct {
-	access *Access // to persistentvolumes
+	access *Access
 
-	mu     sync.Mutex
+	mu sync.Mutex
+	// logged is the method that report has last announced.
 	logged finalizerMethod
 }
 
@@ -42,7 +43,7 @@ type PVFinalizers struct {
 type finalizerMethod int
 
 const (
-	byPatch finalizerMethod = iota // also while nothing is known
+	byPatch finalizerMethod = iota // This is assumed until a review denies patch.
 	byUpdate
 	notAtAll
 )
@@ -50,10 +51,11 @@ const (
 // PVResource is the resource whose Access NewPVFinalizers needs.
 func PVResource() schema.GroupResource { return corev1.Resource("persistentvolumes") }
 
-// NewPVFinalizers returns PVFinalizers; access must be that to PVResource.
+// NewPVFinalizers returns a PVFinalizers. access must have been created for PVResource.
 func NewPVFinalizers(access *Access) *PVFinalizers { return &PVFinalizers{access: access} }
 
-// Run reviews refused verbs once a minute until ctx ends, and then calls reviewed each time.
+// Run asks once a minute whether refused verbs have been granted, and calls reviewed after each
+// round. It returns when ctx ends.
 func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 	_ = wait.PollUntilContextCancel(ctx, accessInterval, false, func(ctx context.Context) (bool, error) {
 		f.access.AskAgain(ctx)
@@ -63,7 +65,8 @@ func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 	})
 }
 
-// Ask reviews whether finalizers can be changed. Each review has a timeout of five seconds.
+// Ask finds out with SelfSubjectAccessReviews whether finalizers can be changed. Each review has a
+// timeout of five seconds.
 func (f *PVFinalizers) Ask(ctx context.Context) {
 	f.access.Ask(ctx, verbPatch)
 	f.askForUpdate(ctx)
@@ -80,7 +83,7 @@ func (f *PVFinalizers) askForUpdate(ctx context.Context) {
 // Denied reports whether reviews have confirmed that this service account cannot change finalizers.
 func (f *PVFinalizers) Denied() bool { return f.method() == notAtAll }
 
-// Refusal returns an error if Write would send no request because verbs are refused, nil otherwise.
+// Refusal returns an error if Write would send no request, because the verbs that it needs are refused.
 func (f *PVFinalizers) Refusal() error {
 	refused := f.access.Refusal(verbPatch)
 	if refused == nil || (f.access.Refusal(verbUpdate) == nil && f.access.Refusal(verbGet) == nil) {
@@ -89,7 +92,8 @@ func (f *PVFinalizers) Refusal() error {
 	return refused
 }
 
-// Write applies p. The error is ErrNotGranted if the required verbs are refused, and else that of PatchPVFinalizer.
+// Write applies p. It returns ErrNotGranted if the required verbs are refused, and otherwise the
+// same errors as PatchPVFinalizer.
 func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) error {
 	if f.access.Refusal(verbPatch) == nil {
 		err := PatchPVFinalizer(ctx, client, p)
@@ -98,6 +102,8 @@ func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p
 		}
 		f.askForUpdate(ctx)
 	}
+
+	// The verb patch is refused, so fall back to get and update.
 	if refused := f.Refusal(); refused != nil {
 		return fmt.Errorf("change finalizer of PersistentVolume %q: %w", p.PV, refused)
 	}
@@ -124,6 +130,7 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 			}
 			return p.apply(live)
 		})
+
 	switch {
 	case errors.Is(err, ErrGone) && p.Remove:
 		return verb, nil
@@ -152,34 +159,38 @@ func (f *PVFinalizers) report(ctx context.Context) {
 		return
 	}
 	f.logged = method
+
 	logger := klog.FromContext(ctx)
 	rule := f.access.rule(verbPatch)
 	switch method {
 	case byPatch:
 		logger.Info("Permission to patch persistentvolumes was granted, and is now used for finalizers")
 	case byUpdate:
-		logger.Info("Finalizers of PersistentVolumes are changed with the verb update, because patch is not granted; add this RBAC rule", "rule", rule)
+		logger.Info("Finalizers of PersistentVolumes are changed with the verb update, because patch is not granted; add this RBAC rule",
+			"rule", rule)
 	case notAtAll:
-		logger.Error(f.access.Refusal(verbPatch), "Finalizers of PersistentVolumes cannot be changed: new PersistentVolumes get none, "+
-			"and existing ones with a finalizer cannot be removed; add this RBAC rule", "rule", rule)
+		logger.Error(f.access.Refusal(verbPatch),
+			"Finalizers of PersistentVolumes cannot be changed: new PersistentVolumes get none, "+
+				"and existing ones with a finalizer cannot be removed; add this RBAC rule", "rule", rule)
 	}
 }
 
 // FinalizerPatch adds a finalizer to a PersistentVolume, or removes one.
 type FinalizerPatch struct {
-	// PV and UID are the name and the UID of the PersistentVolume. Required.
-	PV  string
+	// PV is the name of the PersistentVolume. It is required.
+	PV string
+	// UID is the UID of the PersistentVolume. It is required.
 	UID types.UID
-	// Finalizer is the finalizer to add or remove; "" to write only annotations.
+	// Finalizer is the finalizer to add or remove. If it is empty, only annotations are written.
 	Finalizer string
-	// Remove removes the finalizer; false adds it.
+	// Remove removes the finalizer instead of adding it.
 	Remove bool
-	// ResourceVersion is the version to change; if the PersistentVolume has another, the error is a Conflict. "" means
-	// any.
+	// ResourceVersion, if set, is a precondition. Any other version results in a Conflict error.
 	ResourceVersion string
-	// DeleteDelay and Directory are written to the annotations wellknown.AnnDeleteDelay and AnnDirectory with the same
-	// request; "" leaves one as it is.
-	DeleteDelay, Directory string
+	// DeleteDelay, if set, is written to the annotation wellknown.AnnDeleteDelay in the same request.
+	DeleteDelay string
+	// Directory, if set, is likewise written to wellknown.AnnDirectory.
+	Directory string
 }
 
 func (p FinalizerPatch) annotations() map[string]string {
@@ -191,7 +202,7 @@ func (p FinalizerPatch) annotations() map[string]string {
 // apply changes pv, which must not be from a cache, and reports whether there was anything to change.
 func (p FinalizerPatch) apply(pv *corev1.PersistentVolume) (changed bool) {
 	switch {
-	case p.Finalizer == "":
+	case p.Finalizer == "": // Only the annotations change.
 	case p.Remove:
 		pv.Finalizers, changed = RemoveFinalizer(pv.Finalizers, p.Finalizer)
 	default:
@@ -204,19 +215,20 @@ func (p FinalizerPatch) apply(pv *corev1.PersistentVolume) (changed bool) {
 	return changed
 }
 
-// PatchPVFinalizer applies p by PATCH, so that it does not overwrite other changes. If the PersistentVolume does not
-// exist, or has another UID, removing succeeds and adding returns ErrGone.
+// PatchPVFinalizer applies p with a PATCH, so that it doesn't overwrite other changes. If the
+// PersistentVolume doesn't exist or has another UID, a removal succeeds, and an addition returns ErrGone.
 func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) error {
 	body, err := p.body()
 	if err != nil {
 		return err
 	}
+
 	volumes := client.CoreV1().PersistentVolumes()
 	retriable := func(err error) bool { return apierrors.IsConflict(err) && p.ResourceVersion == "" && ctx.Err() == nil }
 	err = retry.OnError(conflictBackoff, retriable, func() error {
 		_, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{})
-		// If the UID differs, the API server answers Invalid, an old one Conflict. Conflict also means that concurrent writes
-		// have exhausted the retries of the API server.
+		// If the UID differs, the API server responds with Invalid, or in old versions with Conflict.
+		// Conflict can also mean that concurrent writes have exhausted its retries, so a read must tell.
 		if !apierrors.IsInvalid(err) && (!apierrors.IsConflict(err) || p.ResourceVersion != "") {
 			return err
 		}
@@ -229,6 +241,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 		}
 		return err
 	})
+
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
@@ -238,6 +251,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	return fmt.Errorf("patch finalizer of PersistentVolume %q: %w", p.PV, err)
 }
 
+// body returns p as a strategic merge patch. The UID in it makes the patch fail for another object.
 func (p FinalizerPatch) body() ([]byte, error) {
 	key := "finalizers"
 	if p.Remove {
@@ -253,6 +267,7 @@ func (p FinalizerPatch) body() ([]byte, error) {
 	if annotations := p.annotations(); len(annotations) > 0 {
 		metadata["annotations"] = annotations
 	}
+
 	body, err := json.Marshal(map[string]any{"metadata": metadata})
 	if err != nil {
 		return nil, fmt.Errorf("finalizer patch of PersistentVolume %q: %w", p.PV, err)
@@ -260,8 +275,8 @@ func (p FinalizerPatch) body() ([]byte, error) {
 	return body, nil
 }
 
-// AddFinalizer returns finalizers with finalizer at the end, and whether it was missing. It does not change its
-// argument.
+// AddFinalizer appends finalizer if it is missing, and reports whether it was. It doesn't change
+// its argument.
 func AddFinalizer(finalizers []string, finalizer string) ([]string, bool) {
 	if slices.Contains(finalizers, finalizer) {
 		return finalizers, false
@@ -269,7 +284,7 @@ func AddFinalizer(finalizers []string, finalizer string) ([]string, bool) {
 	return append(slices.Clone(finalizers), finalizer), true
 }
 
-// RemoveFinalizer returns finalizers without finalizer, and whether it was there. It does not change its argument.
+// RemoveFinalizer removes finalizer, and reports whether it was there. It doesn't change its argument.
 func RemoveFinalizer(finalizers []string, finalizer string) ([]string, bool) {
 	if !slices.Contains(finalizers, finalizer) {
 		return finalizers, false

@@ -10,8 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// These limits end a first list for which a streaming list is the better choice. They apply to
-// each request, because all pages together can rightly take longer.
+// A cache may first try a plain list (an ordinary LIST request) in place of client-go's streaming
+// list. These limits end that attempt when streaming is the better choice. They apply to each
+// request, because all pages together can rightly take longer.
 const (
 	// firstListTimeout is the API server's default limit, which a stalled proxy doesn't enforce.
 	firstListTimeout = time.Minute
@@ -57,7 +58,8 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 
 	// A missing permission is reported, with advice, if the next attempt is denied too.
 	if ctx.Err() == nil && !apierr.Denied(err) {
-		klog.FromContext(ctx).Info("The first list failed, trying a streaming list", "resource", c.name, "reason", err.Error())
+		klog.FromContext(ctx).Info("The first list failed, trying a streaming list",
+			"resource", c.name, "reason", err.Error())
 	}
 	return false
 }

@@ -6,17 +6,26 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// foreignPV has the stored fields of a PersistentVolume of another driver, which show that its name is in use.
+// foreignPV is the compact form in which the cache stores a PersistentVolume of another driver. It
+// keeps little more than is needed to show that the name is taken, and by which claim.
 type foreignPV struct {
-	name, uid, resourceVersion, phase, driver string
+	name            string
+	uid             string
+	resourceVersion string
+	phase           string
+	driver          string
 
-	claimNamespace, claimName, claimUID string
+	claimNamespace string
+	claimName      string
+	claimUID       string
 }
 
 func (t *trimmer) foreignPV(pv *corev1.PersistentVolume) *foreignPV {
 	f := &foreignPV{
-		name: pv.Name, uid: string(pv.UID), resourceVersion: pv.ResourceVersion,
-		phase: t.shared(string(pv.Status.Phase)),
+		name:            pv.Name,
+		uid:             string(pv.UID),
+		resourceVersion: pv.ResourceVersion,
+		phase:           t.shared(string(pv.Status.Phase)),
 	}
 	if pv.Spec.CSI != nil {
 		f.driver = t.shared(pv.Spec.CSI.Driver)

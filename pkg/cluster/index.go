@@ -60,6 +60,7 @@ func find[T any](c *Cache, x index, value string, convert func(any) T) []T {
 	return found
 }
 
+// claimsByUID leaves out the claims of other drivers that no controller needs.
 var claimsByUID = index{"uid", func(obj any) string {
 	if irrelevant(obj) {
 		return ""
@@ -67,6 +68,7 @@ var claimsByUID = index{"uid", func(obj any) string {
 	return string(identity(obj))
 }}
 
+// claimsBySource indexes claims by the snapshot or PVC that is their data source.
 var claimsBySource = index{"source", func(obj any) string {
 	if short, ok := obj.(*shortClaim); ok {
 		return short.sourceKey()
@@ -81,6 +83,7 @@ var waitingClaimsBySource = index{"waitingSource", func(obj any) string {
 	return claimsBySource.valueOf(obj)
 }}
 
+// claimsByAskedVolume indexes the claims that aren't Bound yet by their spec.volumeName.
 var claimsByAskedVolume = index{"volume", askedVolume}
 
 // pvsByHandle returns the index for InformersConfig.Handle.
@@ -88,7 +91,8 @@ func pvsByHandle(handleOf func(*corev1.PersistentVolume) string) index {
 	return pvIndex("handle", handleOf, func(b *boundPV) string { return b.handle })
 }
 
-// Most drivers have no entry in pvsByPath and releasedPVsByPath.
+// pvsByPath indexes volumes by the path of their directory on a file server, which several volumes
+// may share. The volumes of most drivers have none, and are left out.
 var pvsByPath = index{"path", func(obj any) string {
 	switch pv := obj.(type) {
 	case *corev1.PersistentVolume:
@@ -101,6 +105,7 @@ var pvsByPath = index{"path", func(obj any) string {
 	return ""
 }}
 
+// releasedPVsByPath is pvsByPath for the volumes that should be deleted, which a boundPV never is.
 var releasedPVsByPath = pvIndex("releasedPath",
 	func(pv *corev1.PersistentVolume) string {
 		if !volume.ShouldDelete(pv) {

@@ -26,51 +26,61 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// InformersConfig configures Informers.
+// InformersConfig says what the sidecar's shared informers watch, and how much of each object they keep.
 type InformersConfig struct {
-	// Client reads claims, PersistentVolumes, StorageClasses and VolumeAttachments. Required.
+	// Client reads claims, PersistentVolumes, StorageClasses and VolumeAttachments. It is required.
 	Client kubernetes.Interface
-	// Driver is the name of the CSI driver, InTree the in-tree plugin that it replaces, "" for none. Only claims and
-	// PersistentVolumes of these two are stored in detail. Driver is required.
-	Driver, InTree string
-	// Handle returns the volume handle of a PersistentVolume, "" for a volume of another driver. It may be called
-	// concurrently. Default: that of the CSI volumes of Driver, so none for volumes of InTree.
+	// Driver is the name of the CSI driver. It is required. Only the claims and PersistentVolumes of
+	// Driver and InTree are stored in detail.
+	Driver string
+	// InTree is the name of the in-tree plugin that the driver replaces, if any.
+	InTree string
+	// Handle returns the volume handle of a PersistentVolume, or "" for a volume of another driver. It
+	// may be called concurrently. By default, only the CSI volumes of Driver have a handle.
 	Handle func(pv *corev1.PersistentVolume) string
-	// LastApplied keeps the annotation kubectl.kubernetes.io/last-applied-configuration of claims that wait for Driver.
+	// LastApplied keeps kubectl's last-applied-configuration annotation on claims that wait for Driver.
 	LastApplied bool
-	// Attachments also watches VolumeAttachments; for drivers with PUBLISH_UNPUBLISH_VOLUME.
+	// Attachments also watches VolumeAttachments. It is for drivers with PUBLISH_UNPUBLISH_VOLUME.
 	Attachments bool
-	// OptionalAttachments watches them without Attachments too, as long as they may be read.
+	// OptionalAttachments watches them even without Attachments, as long as RBAC allows it.
 	OptionalAttachments bool
-	// NoStandby says that the process works from its start, without waiting for a leader lease. Then the caches have
-	// caught up when they are in sync, if consistent reads have filled them.
+	// NoStandby means that the process works from its start, without leader election. A cache that a
+	// consistent read has filled then counts for CaughtUp as soon as it has synced.
 	NoStandby bool
-	// FromWatchCache is CacheConfig.FromWatchCache for all caches; for node deployment.
+	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
-	// Gateway also watches ReferenceGrants with this client; for the feature gate CrossNamespaceVolumeDataSource. Nil: no.
+	// Gateway, if set, is used to watch ReferenceGrants, for the feature gate
+	// CrossNamespaceVolumeDataSource.
 	Gateway gatewayclient.GatewayV1beta1Interface
-	// Resync is the resync period of claims and PersistentVolumes. Default: 15 minutes.
+	// Resync is the resync period of claims and PersistentVolumes. It defaults to 15 minutes.
 	Resync time.Duration
 }
 
-// Informers are the shared caches. All objects that they return are shared and read-only. The methods may be called
-// concurrently; their results are complete only after WaitForSync.
+// Informers are the shared caches. All objects that they return are shared and read-only. The
+// methods are safe for concurrent use, but their results are complete only after WaitForSync.
 type Informers struct {
 	syncConditions
 
-	claims, pvs, classes *Cache
-	attachments          *Cache // nil if they are not watched
-	grants               *Cache // nil if they are not watched
+	claims  *Cache
+	pvs     *Cache
+	classes *Cache
+	// attachments is nil unless VolumeAttachments are watched.
+	attachments *Cache
+	// grants is nil unless ReferenceGrants are watched.
+	grants *Cache
 
-	pvsByHandle       index
-	pvsByClaimUID     *index    // nil until IndexPVsByClaim
-	claimNamesIndexed sync.Once // see PVsOfClaimName
+	pvsByHandle index
+	// pvsByClaimUID is nil until IndexPVsByClaim is called.
+	pvsByClaimUID *index
+	// claimNamesIndexed adds the index for PVsOfClaimName when it is first needed.
+	claimNamesIndexed sync.Once
 
 	noStandby bool
-	ahead     chan error // for Supervise
+	// ahead tells Supervise that a cache is ahead of the API server, as after a restore of etcd.
+	ahead chan error
 }
 
-// NewInformers returns the caches; Run starts them.
+// NewInformers returns the caches. Call Run to start them.
 func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if cfg.Client == nil || cfg.Driver == "" {
 		return nil, errors.New("informers need a Client and a Driver")
@@ -116,8 +126,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	}
 	if cfg.Gateway != nil {
 		i.grants = built(newTypedCache(cfg.Gateway.ReferenceGrants(metav1.NamespaceAll), CacheConfig{
-			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{}, Client: cfg.Gateway,
-			Indexers: indexers(grantsByNamespace),
+			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{},
+			Client: cfg.Gateway, Indexers: indexers(grantsByNamespace),
 		}))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -161,7 +171,7 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 	}
 }
 
-// superviseAll makes Supervise and WaitForSync look at the caches.
+// superviseAll registers the caches with Supervise and WaitForSync.
 func (i *Informers) superviseAll() {
 	for _, c := range i.builtIn() {
 		c.onAhead = i.reportAhead
@@ -172,7 +182,7 @@ func (i *Informers) superviseAll() {
 		}
 		i.Require(c.name, ready, c.LastError)
 	}
-	if i.grants != nil { // without them only claims with a source in another namespace fail
+	if i.grants != nil { // Without them, only claims with a source in another namespace fail.
 		i.Require(i.grants.name, i.grants.tried, i.grants.LastError)
 	}
 }
@@ -186,7 +196,7 @@ func (i *Informers) builtIn() []*Cache {
 	return caches
 }
 
-// Run watches until ctx ends, and returns soon after, also while the API server does not answer.
+// Run watches until ctx ends. It returns soon after that, even if the API server doesn't respond.
 func (i *Informers) Run(ctx context.Context) {
 	var watches sync.WaitGroup
 	for _, c := range i.builtIn() {
@@ -209,8 +219,8 @@ const (
 	grantsReportInterval = 5 * time.Minute
 )
 
-// reportGrants logs repeatedly that the ReferenceGrants are not in sync, until they are. The watch is retried all the
-// time, so a CRD or a right that is added later takes effect.
+// reportGrants logs repeatedly that the ReferenceGrants are not in sync, until they are. The watch
+// keeps retrying, so a CRD or a permission that is added later takes effect.
 func (i *Informers) reportGrants(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	timeout := grantsReportDelay
@@ -227,6 +237,7 @@ func (i *Informers) reportGrants(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		err := i.grants.LastError()
 		logger.Error(err, "ReferenceGrants cannot be read: PVCs with a source in another namespace fail, all others work",
 			"advice", advice(i.grants.name, err), "turnOff", "--feature-gates=CrossNamespaceVolumeDataSource=false")
@@ -235,8 +246,8 @@ func (i *Informers) reportGrants(ctx context.Context) {
 	}
 }
 
-// syncConditions are the caches that must be in sync before the controllers start. The methods may be called
-// concurrently.
+// syncConditions are the caches that must be in sync before the controllers start. It is safe for
+// concurrent use.
 type syncConditions struct {
 	mu   sync.Mutex
 	list []syncCondition
@@ -248,8 +259,8 @@ type syncCondition struct {
 	lastError func() error
 }
 
-// Require adds a cache to those that WaitForSync and Synced wait for. name is its resource with the API group. Call it
-// before WaitForSync.
+// Require adds a cache to those that WaitForSync and Synced wait for. name is its resource with the
+// API group. Call it before WaitForSync.
 func (s *syncConditions) Require(name string, synced func() bool, lastError func() error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,13 +283,14 @@ func (s *syncConditions) Synced() bool {
 	return true
 }
 
-// WaitForSync blocks until all required caches are in sync, or until ctx ends; then the error wraps its cause and names
-// the missing caches. Every 30 seconds it logs which caches are missing, and why.
+// WaitForSync blocks until all required caches are in sync. If ctx ends first, the error wraps its
+// cause and names the missing caches. Every 30 seconds, it logs which caches are missing, and why.
 func (s *syncConditions) WaitForSync(ctx context.Context) error {
 	poll := time.NewTicker(20 * time.Millisecond)
 	report := time.NewTicker(30 * time.Second)
 	defer poll.Stop()
 	defer report.Stop()
+
 	for {
 		if s.Synced() {
 			return nil
@@ -293,8 +305,8 @@ func (s *syncConditions) WaitForSync(ctx context.Context) error {
 	}
 }
 
-// Refused returns an error if caches are not in sync because the API server refuses access. It names each such resource
-// and the missing right.
+// Refused returns an error if caches are not in sync because the API server refuses access. The
+// error names each such resource and the missing permission.
 func (s *syncConditions) Refused() error {
 	var errs []error
 	for _, c := range s.all() {

@@ -3,21 +3,24 @@ package cluster
 import "sync"
 
 const (
-	// maxInterned and maxInternedBytes bound the number and the total size of the keys of an interner.
-	maxInterned      = 4096
+	// maxInterned limits the number of keys in an interner.
+	maxInterned = 4096
+	// maxInternedBytes limits their total size.
 	maxInternedBytes = 1 << 20
-	// maxInternedKey bounds the size of one key.
+	// maxInternedKey limits the size of one key. The value of a larger key isn't shared.
 	maxInternedKey = 4 << 10
 )
 
-// interner lets objects share equal values, such as the name of a StorageClass in 20,000 claims. It does not know which
-// values are still used, so it removes all of them when it is full. Objects that share a value keep sharing it.
+// interner saves memory by letting cached objects share equal values, such as the name of a
+// StorageClass in 20,000 claims. It doesn't know which values are still used, so it forgets all of
+// them when it is full. Objects that already share a value keep sharing it.
 type interner[K comparable, V any] struct {
-	size func(key K) int // in bytes
+	// size returns the size of a key in bytes.
+	size func(key K) int
 
-	mu     sync.Mutex
-	values map[K]V
-	bytes  int // of the keys
+	mu       sync.Mutex
+	values   map[K]V
+	keyBytes int
 }
 
 func newInterner[K comparable, V any](size func(K) int) *interner[K, V] {
@@ -31,16 +34,18 @@ func (i *interner[K, V]) get(key K, create func() V) V {
 	if value, ok := i.values[key]; ok {
 		return value
 	}
+
 	value := create()
 	size := i.size(key)
 	if size > maxInternedKey {
 		return value
 	}
-	if len(i.values) >= maxInterned || i.bytes+size > maxInternedBytes {
+
+	if len(i.values) >= maxInterned || i.keyBytes+size > maxInternedBytes {
 		clear(i.values)
-		i.bytes = 0
+		i.keyBytes = 0
 	}
 	i.values[key] = value
-	i.bytes += size
+	i.keyBytes += size
 	return value
 }

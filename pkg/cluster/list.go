@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/tools/pager"
 )
 
-// pageSize is how many objects a request of Items asks for.
+// pageSize is how many objects one request of a paginated list asks for.
 const pageSize = 500
 
 // page is the answer to a list request.
@@ -20,14 +20,15 @@ type page interface {
 	runtime.Object
 }
 
-// Items returns all objects that the API server lists. list is the method List of a client. The next page is requested
-// when the objects of the one before have been used. An error comes with a nil object and ends the sequence.
+// Items iterates over all objects of a resource, given the List method of a typed client. It
+// requests the next page only when the caller has consumed the previous one. An error comes with a
+// nil object, and ends the sequence.
 func Items[T any, L page](
 	ctx context.Context, list func(context.Context, metav1.ListOptions) (L, error),
 ) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
-		// EachListItem of the pager is not used. It reads ahead in a goroutine, where a recovered panic would end the
-		// list early without an error.
+		// The pager's EachListItem isn't used, because it reads ahead in a goroutine, where a recovered
+		// panic would end the list early without an error.
 		pages := pager.ListPager{PageSize: pageSize}
 		pages.PageFn = func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			answer, err := list(ctx, options)

@@ -5,14 +5,14 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// These are the numbers of the protobuf fields for the metadata of an object, and for the managed fields within it.
+// These are the protobuf field numbers of an object's metadata, and of the managedFields within it.
 const (
 	fieldMetadata      = 1
 	fieldManagedFields = 17
 )
 
-// decodeItem decodes an object of the list. It skips the managed fields if the cache would drop them, because decoding
-// them takes about an eighth of the CPU time of a start in a large cluster.
+// decodeItem decodes one item of a protobuf list. It skips the managedFields if the cache would drop
+// them, because decoding them takes about an eighth of the CPU time of a start in a large cluster.
 func (l *listReader) decodeItem(data []byte) (protobufObject, error) {
 	if l.ignoresManagedFields != nil {
 		item := l.newItem()
@@ -23,6 +23,8 @@ func (l *listReader) decodeItem(data []byte) (protobufObject, error) {
 			return item, nil
 		}
 	}
+
+	// The managedFields may be needed, so decode the whole object.
 	item := l.newItem()
 	return item, item.Unmarshal(data)
 }
@@ -31,7 +33,8 @@ func (l *listReader) newItem() protobufObject {
 	return l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // A copy has the same type.
 }
 
-// unmarshalWithoutManagedFields decodes one field at a time. That works because Unmarshal adds to what is already there.
+// unmarshalWithoutManagedFields decodes one field at a time. That works because Unmarshal adds to
+// what is already there.
 func unmarshalWithoutManagedFields(data []byte, into protobufObject) error {
 	meta := into.GetObjectMeta().(*metav1.ObjectMeta) //nolint:forcetypeassert // Built-in resources embed this type.
 	return splitFields(data, func(number protowire.Number, field []byte) error {

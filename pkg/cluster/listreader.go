@@ -20,7 +20,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
 )
 
-// The bounds of a page that is trimmed as it arrives. They protect the API server and etcd, which hold it whole.
+// These limit a page of a list whose objects are trimmed as they arrive. They protect the API
+// server and etcd, which hold the whole page in memory.
 const (
 	largePageBytes = 16 << 20
 	// largePageItems matters if the objects of a page are much larger than those of the one before.
@@ -34,8 +35,8 @@ type protobufObject interface {
 	Unmarshal(data []byte) error
 }
 
-// listReader lists a resource and trims each object as it arrives. Decoded at once, 5,000 volumes with
-// their claims would take 100 MiB.
+// listReader lists a resource for a Cache, and trims each object to its stored form as it arrives. If
+// they were decoded at once, as in client-go, 5,000 volumes with their claims would take 100 MiB.
 type listReader struct {
 	client   rest.Interface
 	resource string
@@ -47,9 +48,9 @@ type listReader struct {
 	canFallBack bool
 }
 
-// largePages returns the function that reads the pages of one list. The first page shows how large the objects are, and
-// the others have about largePageBytes. For each page etcd counts all keys that remain, so with small pages the time of
-// a list grows with the square of its length.
+// largePages returns the function that reads the pages of one list. The first page shows how large
+// the objects are, and the others have about largePageBytes. For each page, etcd counts all
+// remaining keys, so with small pages the time of a list grows with the square of its length.
 func (l *listReader) largePages(c *Cache) pager.ListPageFunc {
 	limit := pageSize
 	return func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
@@ -63,9 +64,11 @@ func (l *listReader) largePages(c *Cache) pager.ListPageFunc {
 	}
 }
 
-// list returns what Cache.trimmedPage would, and the mean size of an item. That is zero if the answer had to be decoded
-// at once, so that it must stay small.
-func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOptions) (list runtime.Object, itemBytes int, err error) {
+// list returns one page of trimmed objects, and the mean encoded size of an item. That size is zero
+// if the response had to be decoded at once, which keeps the next page small.
+func (l *listReader) list(
+	ctx context.Context, c *Cache, options metav1.ListOptions,
+) (list runtime.Object, itemBytes int, err error) {
 	if l.canFallBack {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, firstListTimeout)
@@ -83,8 +86,8 @@ func (l *listReader) list(ctx context.Context, c *Cache, options metav1.ListOpti
 	return list, itemBytes, nil
 }
 
-// readAtOnce reads a list of that kind of objects that is not in protobuf. A proxy may answer in JSON,
-// and may leave out the kind, which client-go accepts too.
+// readAtOnce reads a list that is not in protobuf, given the kind of its items. A proxy may respond
+// in JSON, and may leave out the kind, which client-go accepts too.
 func readAtOnce(c *Cache, body io.Reader, item schema.GroupVersionKind) (runtime.Object, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {

@@ -19,7 +19,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// anyVersion asks for whatever the watch cache of the API server has.
+// This file has the list and watch functions that client-go's reflector calls to fill a Cache.
+
+// anyVersion is the resource version that accepts whatever the API server's watch cache has.
 const anyVersion = "0"
 
 // listAll is the reflector's function to fill the cache without a streaming list.
@@ -35,12 +37,14 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtim
 	return list, err
 }
 
-// readList reads a plain list that is no older than version.
+// readList reads a plain (not streaming) list that is no older than version.
 func (c *Cache) readList(ctx context.Context, version string) (list runtime.Object, err error) {
 	if err := c.checkNotAhead(ctx, version); err != nil {
 		return nil, err
 	}
-	// The reflector asks for anyVersion first, then for nothing older than it has, and for no version if that fails.
+
+	// The reflector first asks for anyVersion, and later for nothing older than it has. If that fails,
+	// it passes an empty version to get a consistent read.
 	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
 	c.filter.beginList()
 	if fromWatchCache {
@@ -52,6 +56,7 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 		return nil, err
 	}
 	c.filter.endList()
+
 	if fromWatchCache && version == anyVersion {
 		c.listedAny.Store(true)
 	}
@@ -61,7 +66,7 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 	return list, nil
 }
 
-// listFromWatchCache sets no limit, with which the API server may read from etcd.
+// listFromWatchCache lists without pages, because with a limit the API server may read from etcd.
 func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime.Object, error) {
 	options := metav1.ListOptions{ResourceVersion: version}
 	if c.reader != nil {
@@ -71,8 +76,8 @@ func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime
 	return c.trimmedPage(ctx, options)
 }
 
-// listInPages trims each page before it asks for the next, so that the whole list is never in memory. The list is a
-// consistent read: with anyVersion the API server ignores the size of a page.
+// listInPages trims each page before it asks for the next, so that the untrimmed list is never in
+// memory. It makes a consistent read, because with anyVersion the API server ignores the page size.
 func (c *Cache) listInPages(ctx context.Context) (runtime.Object, error) {
 	pages := pager.ListPager{PageSize: pageSize, PageFn: c.trimmedPage}
 	if c.reader != nil {
@@ -112,7 +117,8 @@ func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) erro
 	return err
 }
 
-// trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector to transform.
+// trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector
+// to transform.
 type trimmedItem struct{ stored any }
 
 // GetObjectKind implements runtime.Object.
@@ -123,7 +129,7 @@ func (t *trimmedItem) DeepCopyObject() runtime.Object { return &trimmedItem{stor
 
 // GetObjectMeta implements metav1.ObjectMetaAccessor, from which the informer gets the key.
 func (t *trimmedItem) GetObjectMeta() metav1.Object {
-	object, _ := meta.Accessor(t.stored) // the informer reports an object without metadata
+	object, _ := meta.Accessor(t.stored) // The informer reports an object without metadata.
 	return object
 }
 
@@ -175,7 +181,8 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 	return c.filter.watch(ctx, w, options), nil
 }
 
-// tryWatch starts a watch, unless its version is ahead of the API server, which would accept it and send nothing.
+// tryWatch starts a watch, unless its version is ahead of the API server, as after a restore of
+// etcd. The API server would accept such a watch and send nothing.
 func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	if !c.justListed.Swap(false) {
 		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
@@ -184,18 +191,19 @@ func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch
 	}
 	w, err := c.watch(ctx, options)
 	if options.SendInitialEvents != nil && utilnet.IsConnectionRefused(err) {
-		c.watchFailed(ctx, nil, err) // the reflector retries a streaming list without telling
+		c.watchFailed(ctx, nil, err) // The reflector would retry this without reporting it.
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	c.granted()
-	c.watcher.Store(&w) // first, so that distrust either stops this watch or is seen below
+	c.watcher.Store(&w) // This comes first, so a concurrent distrust either stops w or is noticed below.
 	if options.SendInitialEvents != nil {
 		c.distrusted.Store(false)
 	} else if c.distrusted.Load() {
 		w.Stop()
-		return nil, apierrors.NewResourceExpired("the cache was ahead of the API server") // the reflector lists again
+		return nil, apierrors.NewResourceExpired("the cache was ahead of the API server") // This causes a new list.
 	}
 	return w, nil
 }

@@ -9,10 +9,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 )
 
-// limitTo makes the caches of PVs and PVCs store only what one node needs.
+// limitTo makes the caches of PVs and PVCs store only what one node needs. With --node-deployment,
+// each node runs a sidecar, whose memory should not grow with the volumes of the other nodes.
 func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
 	scope.Attach(nodecache.Caches{
-		Class: i.Class, Claim: i.Claim, PV: i.PV, PVsNaming: i.pvsNaming, ClaimsBySource: i.ClaimsBySource, IsOwn: trim.ownPV,
+		Class:          i.Class,
+		Claim:          i.Claim,
+		PV:             i.PV,
+		PVsNaming:      i.pvsNaming,
+		ClaimsBySource: i.ClaimsBySource,
+		IsOwn:          trim.ownPV,
 	})
 	i.pvs.filterBy(&corev1.PersistentVolume{}, func(obj runtime.Object) bool {
 		return scope.NeedsPV(as[*corev1.PersistentVolume](obj))

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// shortOutage is how long connections may be refused before a cache has to list again. During a
-	// longer outage, etcd might be restored and reach the version of the cache with other changes.
+	// shortOutage is how long the API server may refuse connections before a cache has to list again
+	// instead of resuming its watch. During a longer outage, etcd might be restored from a backup, and
+	// reuse the cache's resource version for different changes.
 	shortOutage = 15 * time.Second
 	// firstRetry is the first step of client-go's backoff.
 	firstRetry = 800 * time.Millisecond
-	// lastTryMargin is the least time that the last try has to succeed before shortOutage ends. Jitter
-	// makes it up to a second, which spreads out the nodes.
+	// lastTryMargin is how long before the end of shortOutage a cache makes its last try to resume.
+	// Jitter extends it to up to a second, so that the sidecars of all nodes don't try at once.
 	lastTryMargin = 250 * time.Millisecond
 )
 
@@ -93,14 +94,15 @@ func (c *Cache) awaitRetry(ctx context.Context, err error, pauseEnd time.Time) {
 
 // awaitServer waits for the end of an outage, if err shows one.
 func (c *Cache) awaitServer(ctx context.Context, err error) {
-	// A cache that each node has keeps the backoff of client-go, or all nodes would come back at the same moment.
+	// fromWatchCache means that every node runs this cache. It then keeps client-go's backoff, or all
+	// nodes would come back at the same moment.
 	if !c.fromWatchCache {
 		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 	}
 }
 
-// awaitList is awaitServer for the error of a list. If no work can be done without the cache, missing permissions count
-// as an outage too.
+// awaitList is awaitServer for the error of a list. If no work can be done without the cache,
+// missing permissions count as an outage too.
 func (c *Cache) awaitList(ctx context.Context, err error) {
 	if c.required && !c.fromWatchCache {
 		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
@@ -116,8 +118,8 @@ func (c *Cache) awaitList(ctx context.Context, err error) {
 	c.awaitServer(ctx, err)
 }
 
-// ungrantedInterval is the time between two lists of an optional resource that the role omits. Frequent
-// refusals would trigger security alerts.
+// ungrantedInterval is the time between two lists of an optional resource that the RBAC role omits.
+// Frequent refusals would trigger security alerts.
 const ungrantedInterval = 5 * time.Minute
 
 // wasNeverGranted reports whether the cache is optional, has never synced, and has been refused for

@@ -19,39 +19,45 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// OwnerConfig configures Owner.
+// OwnerConfig tells Owner how to find the object that owns the sidecar's CSIStorageCapacity objects.
 type OwnerConfig struct {
-	// Metadata reads the metadata of the pod and its owners. Required.
+	// Metadata reads the metadata of the pod and its owners. It is required.
 	Metadata metadata.Interface
-	// Discovery finds the resource of a kind. Required.
+	// Discovery finds the resource of a kind. It is required.
 	Discovery discovery.ServerResourcesInterface
-	// Namespace and Pod identify the pod. Required unless Level is negative.
-	Namespace, Pod string
-	// Level is the number of controller references to follow: 0 is the pod itself, negative means no owner.
+	// Namespace is the namespace of the sidecar's pod. It is required unless Level is negative.
+	Namespace string
+	// Pod is the name of that pod. It is required unless Level is negative.
+	Pod string
+	// Level is the number of controller references to follow. Zero means the pod itself, and a
+	// negative value means no owner.
 	Level int
 }
 
 const (
 	// ownerTimeout bounds the retries of Owner.
 	ownerTimeout = time.Minute
-	// ownerRefusals is how many refusals of one read are retried, in about three seconds: an API server that is starting
-	// refuses everything, and a RoleBinding may be younger than the pod.
+	// ownerRefusals is how often a read is retried after a 401 or 403, which takes about three seconds.
+	// An API server that is starting refuses everything, and a RoleBinding may be younger than the pod.
 	ownerRefusals = 4
 )
 
-// Owner returns a reference to the owner of the capacity objects: the pod, or the object that is Level controller references
-// above it; nil if Level is negative. It blocks for at most a minute, while it retries temporary errors. The error shows the
-// owners that were found and, if there are fewer than Level, the highest valid level. After the end of ctx it wraps its cause.
+// Owner returns a reference to the pod, or to the object that is Level controller references above
+// it. It returns nil if Level is negative. It retries temporary errors for at most a minute.
+//
+// An error shows the owners that were found and, if there are fewer than Level, the highest valid
+// level. If ctx has ended, the error wraps its cause.
 func Owner(ctx context.Context, cfg OwnerConfig) (*metav1.OwnerReference, error) {
 	if cfg.Level < 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, ownerTimeout, fmt.Errorf("gave up after %s", ownerTimeout))
 	defer cancel()
+
 	walk := &ownerWalk{cfg: cfg}
 	next := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: cfg.Pod}
 	for level := 0; ; level++ {
-		if level == cfg.Level && level > 0 { // the owner itself is not read
+		if level == cfg.Level && level > 0 { // The reference suffices, so the owner itself isn't read.
 			return ownerReference(next.APIVersion, next.Kind, next.Name, next.UID), nil
 		}
 		object, err := walk.read(ctx, next)
@@ -61,10 +67,12 @@ func Owner(ctx context.Context, cfg OwnerConfig) (*metav1.OwnerReference, error)
 		if level == cfg.Level {
 			return ownerReference(next.APIVersion, next.Kind, object.Name, object.UID), nil
 		}
+
 		controller := metav1.GetControllerOfNoCopy(object)
 		if controller == nil {
 			return nil, fmt.Errorf("find the owner at level %d: %s: %s %s %q in namespace %q has no controlling owner; "+
-				"the highest level that works is %d", cfg.Level, walk, next.APIVersion, next.Kind, next.Name, cfg.Namespace, level)
+				"the highest level that works is %d",
+				cfg.Level, walk, next.APIVersion, next.Kind, next.Name, cfg.Namespace, level)
 		}
 		next = *controller
 	}
@@ -90,6 +98,7 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 	if err != nil {
 		return nil, fmt.Errorf("apiVersion of the reference: %w", err)
 	}
+
 	var object *metav1.PartialObjectMetadata
 	var last error
 	refusals := 0
@@ -102,9 +111,11 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 		if last == nil || permanent(last) || refusals > ownerRefusals {
 			return true, last
 		}
-		klog.FromContext(ctx).Info("Cannot read owner, retrying", "kind", ref.Kind, "name", ref.Name, "reason", last.Error())
+		klog.FromContext(ctx).Info("Cannot read owner, retrying",
+			"kind", ref.Kind, "name", ref.Name, "reason", last.Error())
 		return false, nil
 	})
+
 	switch {
 	case err == nil:
 		return object, nil
@@ -116,7 +127,9 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 	return nil, fmt.Errorf("fetch %s %s %q in namespace %q: %w", ref.APIVersion, ref.Kind, ref.Name, w.cfg.Namespace, err)
 }
 
-func (w *ownerWalk) readOnce(ctx context.Context, gv schema.GroupVersion, ref metav1.OwnerReference) (*metav1.PartialObjectMetadata, error) {
+func (w *ownerWalk) readOnce(
+	ctx context.Context, gv schema.GroupVersion, ref metav1.OwnerReference,
+) (*metav1.PartialObjectMetadata, error) {
 	resource := "pods"
 	if gv != (schema.GroupVersion{Version: "v1"}) || ref.Kind != "Pod" {
 		var err error
@@ -124,17 +137,24 @@ func (w *ownerWalk) readOnce(ctx context.Context, gv schema.GroupVersion, ref me
 			return nil, err
 		}
 		if resource == "" {
-			return nil, &meta.NoKindMatchError{GroupKind: gv.WithKind(ref.Kind).GroupKind(), SearchedVersions: []string{gv.Version}}
+			return nil, &meta.NoKindMatchError{
+				GroupKind:        gv.WithKind(ref.Kind).GroupKind(),
+				SearchedVersions: []string{gv.Version},
+			}
 		}
 	}
-	object, err := w.cfg.Metadata.Resource(gv.WithResource(resource)).Namespace(w.cfg.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
+
+	object, err := w.cfg.Metadata.Resource(gv.WithResource(resource)).Namespace(w.cfg.Namespace).
+		Get(ctx, ref.Name, metav1.GetOptions{})
 	if apierrors.IsForbidden(err) {
-		return nil, fmt.Errorf("%w; grant the verb get on %s in namespace %q", err, gv.WithResource(resource).GroupResource(), w.cfg.Namespace)
+		return nil, fmt.Errorf("%w; grant the verb get on %s in namespace %q",
+			err, gv.WithResource(resource).GroupResource(), w.cfg.Namespace)
 	}
 	return object, err
 }
 
-// permanent reports whether retrying is useless. Rights that were applied together with the pod may still be on their way.
+// permanent reports whether retrying is useless. A 401 or 403 doesn't count, because permissions
+// that were applied together with the pod may not be in effect yet.
 func permanent(err error) bool {
 	return meta.IsNoMatchError(err) || apierr.Refused(err) && !apierr.Denied(err)
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// This file finds claims that are not Bound, and the PersistentVolumes of earlier claims of their names. Such a claim
-// names no provisioner yet if it waits for its first pod or for its class.
+// This file has the cache queries for rebinding, which gives a recreated claim the PersistentVolume
+// of an earlier claim with the same name. They cover the claims of all drivers, because a claim
+// names no provisioner while it waits for its first pod or for its StorageClass.
 
 // isBound reports whether an object of the claim cache is Bound.
 func isBound(obj any) bool {
@@ -22,13 +23,14 @@ func isBound(obj any) bool {
 	return !ok || rebind.IsBound(claim)
 }
 
-// OnWaitingClaim is OnClaim for the claims of all drivers that are not Bound before or after the change. It may be
-// called while the caches run.
+// OnWaitingClaim registers a handler, like OnClaim, for the claims of all drivers that are not
+// Bound before or after the change. It may be called while the caches run.
 func (i *Informers) OnWaitingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
 	return register(i.claims, asClaim, isBound, handler)
 }
 
-// WaitingClaimsOf returns the claims of a StorageClass that are not Bound, in no order. It iterates over all claims.
+// WaitingClaimsOf returns the claims of a StorageClass that are not Bound, in no order. It iterates
+// over all claims.
 func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
 	for _, obj := range slices.DeleteFunc(i.claims.GetIndexer().List(), isBound) {
@@ -39,13 +41,15 @@ func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClai
 	return claims
 }
 
-// WaitingClaimsBySource is ClaimsBySource without the claims that are Bound, of which one snapshot can have thousands.
+// WaitingClaimsBySource returns the claims that have this data source (see source.Key) and are not
+// Bound. A single snapshot can have thousands of Bound ones.
 func (i *Informers) WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
 	return i.indexedClaims(waitingClaimsBySource, key)
 }
 
-// PVsOfClaimName returns the PersistentVolumes of this driver and a StorageClass whose claimRef has that name, with any
-// UID, in no order. The first call builds the index, so that it costs no memory where no class rebinds.
+// PVsOfClaimName returns this driver's PersistentVolumes of a StorageClass whose claimRef has that
+// name, with any UID, in no order. The first call builds the index, so that it costs no memory if
+// no class uses rebinding.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(i.pvsNaming(claim), func(pv *corev1.PersistentVolume) bool {
 		return storagehelpers.GetPersistentVolumeClass(pv) != class
@@ -55,7 +59,7 @@ func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*
 // pvsNaming is PVsOfClaimName for all classes.
 func (i *Informers) pvsNaming(claim types.NamespacedName) []*corev1.PersistentVolume {
 	i.claimNamesIndexed.Do(func() {
-		// Unlike the informer, its store takes an index after a stop too. It refuses only one that it has already.
+		// Unlike the informer, its store accepts an index even after a stop. It refuses only a duplicate.
 		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(indexers(pvsByClaimName)))
 	})
 	return find(i.pvs, pvsByClaimName, claim.String(), asPV)

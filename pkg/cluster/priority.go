@@ -10,29 +10,34 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
+// This file has HTTP middleware that lets urgent requests to the API server go first. Renewals of
+// the leader's Lease come before all others, and the writes for new volumes come before events.
+
 const (
-	// slowRenewal is the time after which a renewal is taken to wait in a queue of the API server.
+	// slowRenewal is the time after which a renewal is assumed to be queued in the API server.
 	slowRenewal = 2 * time.Second
-	// fewOthers is the number of other requests that cannot be why a renewal is slow. If all renewals are slow, a pause
-	// for each would leave little time for claims.
+	// fewOthers is the most concurrent requests that are still too few to explain a slow renewal. If
+	// all renewals were slow anyway, a pause for each would leave little time for claims.
 	fewOthers = 8
-	// maxRenewalPause lasts, with the default flags, until the attempt after a slow renewal has had two seconds. If that
-	// fails too, other requests were not the cause.
+	// maxRenewalPause limits the pause. With the default flags, it gives the attempt after a slow
+	// renewal two seconds. If that fails too, other requests were not the cause.
 	maxRenewalPause = 6 * time.Second
 )
 
-// renewalPriority pauses all other requests while the renewal of the leader lease is refused with 429, or is
-// slow beside many of them.
+// renewalPriority pauses all other requests while the renewal of the leader's Lease is refused with
+// 429, or is slow while many of them are running.
 //
-// To API Priority and Fairness the requests of a service account are one flow. Where that has few seats, the workers
-// would keep them all occupied during a burst, and the process would lose its lease to its own requests.
+// API Priority and Fairness treats the requests of a service account as one flow. If that has few
+// seats, the workers would occupy all of them during a burst, and the process would lose its Lease.
 type renewalPriority struct {
 	mu sync.Mutex
-	// resumed is closed at the end of the pause. It stays until a renewal is answered, so that there is one pause only.
+	// resumed is closed at the end of the pause. It stays set until a renewal gets a response other
+	// than 429, so that there is only one pause.
 	resumed <-chan struct{}
 	resume  context.CancelFunc
 
-	others atomic.Int32 // requests that wait for their response
+	// others counts the other requests that are waiting for their response.
+	others atomic.Int32
 }
 
 // renew sends a request of leader election.
@@ -40,6 +45,7 @@ func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.
 	if r.Method != http.MethodPut {
 		return next.RoundTrip(r)
 	}
+
 	paused := make(chan struct{})
 	slow := time.AfterFunc(slowRenewal, func() {
 		defer close(paused)
@@ -51,11 +57,13 @@ func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.
 	if !slow.Stop() {
 		<-paused
 	}
+
 	switch {
-	case err != nil:
+	case err != nil: // Without a response, nothing shows that the congestion is over.
 	case response.StatusCode == http.StatusTooManyRequests:
 		p.pause()
-		// After many refusals the API server asks for up to 32 s, and client-go would sleep through the whole attempt.
+		// After many refusals, the API server asks for a wait of up to 32 seconds, and client-go would
+		// sleep through the whole attempt to renew.
 		response.Header.Set("Retry-After", "1")
 	default:
 		p.reset()
@@ -63,7 +71,7 @@ func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.
 	return response, err
 }
 
-// yield sends any other request.
+// yield sends any other request, after waiting for the end of a pause.
 func (p *renewalPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
 	resumed := p.resumed
@@ -84,7 +92,8 @@ func (p *renewalPriority) pause() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.resumed == nil {
-		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause) //nolint:forbidigo // the pause outlasts the request that starts it
+		//nolint:forbidigo // The pause outlasts the request that starts it.
+		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause)
 		p.resumed = pause.Done()
 		p.resume = cancel
 	}
@@ -100,33 +109,39 @@ func (p *renewalPriority) reset() {
 }
 
 const (
-	// burstRequests is the number of concurrent writes for claims from which events wait.
+	// burstRequests is how many concurrent writes for claims start a burst, during which events wait.
 	burstRequests = 4
-	// claimsHeadStart is how long a burst has the API server to itself. It is enough for some hundred claims.
+	// claimsHeadStart is how long events are held back at the start of a burst. It is enough for a few
+	// hundred claims.
 	claimsHeadStart = 2 * time.Second
-	// maxEventYield is the wait of each event after that. The writers then send about as many as the default rate limit
-	// allows.
+	// maxEventYield is how long each event waits after that. The writers of events then send about as
+	// many as the default rate limit allows.
 	maxEventYield = 300 * time.Millisecond
-	// While more than fewOthers writes for claims run and they are slow, an event would take the seat of one of them for
-	// long. It then waits for the time of yieldedWrites, at most maxSlowEventYield.
-	yieldedWrites     = 5
+	// yieldedWrites makes an event wait for as long as this many writes take, while more than fewOthers
+	// are running. If the API server is slow, the event would occupy the seat of one of them for long.
+	yieldedWrites = 5
+	// maxSlowEventYield limits that wait.
 	maxSlowEventYield = 10 * time.Second
 )
 
-// claimPriority shortens the wait of the claims in a burst. Their responses are not batched, and events are delayed:
-// those are half of the writes for a new volume, and the API server would work on them while claims wait.
+// claimPriority speeds up provisioning during a burst of new claims. It suspends the batching of
+// responses, and it delays events. Those are half of the writes for a new volume, and the API
+// server would work on them while claims wait.
 type claimPriority struct {
 	batcher *readbatch.Batcher
 
 	mu       sync.Mutex
 	inFlight int
-	took     time.Duration // the last write
-	began    time.Time     // of the burst
-	calm     chan struct{} // closed at the end of the burst; nil outside of one
+	// took is the duration of the last write.
+	took time.Duration
+	// began is when the burst began.
+	began time.Time
+	// calm is closed at the end of the burst. It is nil between bursts.
+	calm chan struct{}
 }
 
-// send sends a request of the clients Core and Operations. A claim waits for their creates and updates, of its Lease
-// and PersistentVolume. Deletions get, patch and delete.
+// send sends a request of the Core or Operations client. Only creates and updates get priority, because a
+// claim waits for those of its Lease and PersistentVolume. Deletions use get, patch and delete.
 func (p *claimPriority) send(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPost && r.Method != http.MethodPut {
 		return next.RoundTrip(r)
@@ -157,7 +172,7 @@ func (p *claimPriority) end(sent time.Time) {
 	}
 }
 
-// yield sends an event.
+// yield sends an event. During a burst, it first waits for the end of that, but only for a limited time.
 func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
 	calm := p.calm
@@ -166,6 +181,7 @@ func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Re
 		wait = max(wait, min(yieldedWrites*p.took, maxSlowEventYield))
 	}
 	p.mu.Unlock()
+
 	if calm != nil {
 		select {
 		case <-calm:

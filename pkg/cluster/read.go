@@ -13,25 +13,31 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 )
 
-// Claim returns a claim, nil if the cache does not have it. Claims that are bound or belong to another driver have only
-// name, UID, provisioner and class annotations, finalizers of this program, size, mode, sources, volume name and phase.
+// This file is how controllers read the informer caches and subscribe to their changes. The caches
+// store many objects in compact forms, which are converted back to API objects here.
+
+// Claim returns a claim, or nil if the cache doesn't have it. A claim that is Bound or belongs to another
+// driver is incomplete. It has its name, UID, deletion timestamp, provisioner and class annotations, this
+// program's finalizers, class, size, volume mode, data sources, volume name and phase. If it isn't Bound,
+// it also has the few fields that decide whether it gets an earlier claim's volume.
 func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim {
 	return asClaim(get(i.claims, namespace+"/"+name))
 }
 
-// ClaimByUID returns the claim with this UID, nil if there is none. It finds claims of other drivers only if they are being
-// deleted, have a source or a finalizer of this program, or wait for a volume that they name.
+// ClaimByUID returns the claim with this UID, or nil. It finds a claim of another driver only if that is
+// being deleted, has a data source or a finalizer of this program, or waits for a volume that it names.
 func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
 	return cmp.Or(find(i.claims, claimsByUID, string(uid), asClaim)...)
 }
 
-// ClaimsBySource returns the claims of all namespaces and drivers whose effective source has this key (source.Key),
-// sorted by namespace and name.
+// ClaimsBySource returns the claims of all namespaces and drivers whose data source has this key
+// (see source.Key), sorted by namespace and name.
 func (i *Informers) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
 	return i.indexedClaims(claimsBySource, key)
 }
 
-// ClaimsAskingFor is ClaimsBySource for the claims that name the PersistentVolume in volumeName, and are not bound.
+// ClaimsAskingFor returns the claims that name the PersistentVolume in spec.volumeName but aren't
+// Bound, sorted by namespace and name.
 func (i *Informers) ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim {
 	return i.indexedClaims(claimsByAskedVolume, pvName)
 }
@@ -44,7 +50,8 @@ func (i *Informers) indexedClaims(x index, value string) []*corev1.PersistentVol
 	return claims
 }
 
-// UnboundClaims returns the claims of this driver without a volume, the oldest first. It iterates over all claims.
+// UnboundClaims returns this driver's claims that have no volume, oldest first. It iterates over
+// all claims.
 func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
 	for _, obj := range i.claims.GetIndexer().List() {
@@ -54,18 +61,19 @@ func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 		}
 	}
 	slices.SortFunc(claims, func(a, b *corev1.PersistentVolumeClaim) int {
-		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time),
+			strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
 	return claims
 }
 
-// PV returns a PersistentVolume, nil if the cache does not have it. One of this driver has only the fields that its deletion
-// needs, one of another driver only name, UID, phase, driver and claimRef. A hand-written one with an nfs
-// source also has its server, path and reclaim policy.
+// PV returns a PersistentVolume, or nil if the cache doesn't have it. A volume of this driver has only
+// the fields that its deletion needs. One of another driver has only its name, UID, phase, driver and
+// claimRef. A hand-written one with an nfs source also has its server, path and reclaim policy.
 func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i.pvs, name)) }
 
-// PVsByHandle returns the PersistentVolumes with this volume handle (InformersConfig.Handle), sorted by name, with the
-// fields that PV returns.
+// PVsByHandle returns the PersistentVolumes with this volume handle (see InformersConfig.Handle),
+// sorted by name. They have the fields that PV returns.
 func (i *Informers) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return sortedByName(find(i.pvs, i.pvsByHandle, handle, asPV))
 }
@@ -75,18 +83,19 @@ func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	return pvs
 }
 
-// PVsByPath is PVsByHandle for the PersistentVolumes whose directory has this path, on any host. They are in no order:
-// all volumes of a class may have one directory. They include hand-written ones with an nfs source.
+// PVsByPath returns the PersistentVolumes whose directory has this path, on any file server,
+// including hand-written ones with an nfs source. They aren't sorted, because all volumes of a
+// class may have the same directory.
 func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
 	return find(i.pvs, pvsByPath, path, asPV)
 }
 
-// ReleasedPVsByPath is PVsByPath for the PersistentVolumes that ask for the deletion of their volume.
+// ReleasedPVsByPath is like PVsByPath, but returns only those whose volume should be deleted.
 func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
 	return find(i.pvs, releasedPVsByPath, path, asPV)
 }
 
-// FindPVs returns the PersistentVolumes of this driver that match, in no order. It iterates over all PersistentVolumes.
+// FindPVs returns this driver's PersistentVolumes that match, in no order. It iterates over all of them.
 func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
 	for _, obj := range i.pvs.GetIndexer().List() {
@@ -97,7 +106,7 @@ func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1
 	return pvs
 }
 
-// Class returns a StorageClass, nil if the cache does not have it.
+// Class returns a StorageClass, or nil if the cache doesn't have it.
 func (i *Informers) Class(name string) *storagev1.StorageClass {
 	class, _ := get(i.classes, name).(*storagev1.StorageClass)
 	return class
@@ -116,8 +125,8 @@ func (i *Informers) Classes() []*storagev1.StorageClass {
 	return classes
 }
 
-// AttachmentsOf returns the VolumeAttachments of a PersistentVolume, in no order, with name, UID, attacher, node and volume;
-// nil if they are not watched.
+// AttachmentsOf returns the VolumeAttachments of a PersistentVolume in no order, or nil if they
+// aren't watched. They have only their name, UID, deletion timestamp, attacher, node and volume.
 func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 	if i.attachments == nil || i.attachments.forbidden() {
 		return nil
@@ -125,11 +134,13 @@ func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 	return find(i.attachments, attachmentsByVolume, pvName, asAttachment)
 }
 
-// Grants returns the ReferenceGrants of a namespace, in no order, and an error if they are not watched or not in sync.
+// Grants returns the ReferenceGrants of a namespace in no order, or an error if they aren't watched
+// or haven't synced.
 func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 	switch {
 	case i.grants == nil:
-		return nil, fmt.Errorf("ReferenceGrants of namespace %q are not watched: the feature gate CrossNamespaceVolumeDataSource is off", namespace)
+		return nil, fmt.Errorf("ReferenceGrants of namespace %q are not watched: the feature gate CrossNamespaceVolumeDataSource is off",
+			namespace)
 	case !i.grants.HasSynced():
 		err := i.grants.LastError()
 		if err == nil {
@@ -141,37 +152,37 @@ func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, 
 }
 
 func get(c *Cache, key string) any {
-	obj, _, _ := c.GetIndexer().GetByKey(key) // the store of an informer never returns an error
+	obj, _, _ := c.GetIndexer().GetByKey(key) // The store of an informer never returns an error.
 	return obj
 }
 
-// Handler handles additions (old is nil), deletions (new is nil), and updates and resyncs (neither is nil). It must not
-// block; objects are read-only. Calls of one handler do not overlap.
-type Handler[T any] func(old, new T) //nolint:predeclared // as in client-go
+// Handler handles additions (old is nil), deletions (new is nil), and updates and resyncs (neither
+// is nil). It must not block or change the objects. Calls of one handler don't overlap.
+type Handler[T any] func(old, new T) //nolint:predeclared
 
-// OnClaim registers a handler for claims. It is not called for the claims of other drivers that ClaimByUID does not
-// find, unless an update changes that. synced reports whether the handler has
-// been called for the initial list.
+// OnClaim registers a handler for claims. It skips the claims of other drivers that ClaimByUID finds
+// neither before nor after a change. synced reports whether the handler has seen the initial list.
 func (i *Informers) OnClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
 	return register(i.claims, asClaim, irrelevant, handler)
 }
 
-// OnClaimChange is OnClaim without the calls for the claims that exist already, which take long in a large cluster.
+// OnClaimChange is like OnClaim, but skips the initial list, which takes long in a large cluster.
 func (i *Informers) OnClaimChange(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
 	return addHandler(i.claims, withoutInitialList{handlerFuncs(asClaim, irrelevant, handler)})
 }
 
-// OnPV is OnClaim for PersistentVolumes. The handler is not called for those of other drivers, unless an update changes that.
+// OnPV registers a handler for PersistentVolumes. It skips those that belong to another driver both
+// before and after a change.
 func (i *Informers) OnPV(handler Handler[*corev1.PersistentVolume]) (synced func() bool, err error) {
 	return register(i.pvs, asPV, isForeignPV, handler)
 }
 
-// OnClass is OnClaim for StorageClasses.
+// OnClass registers a handler for StorageClasses.
 func (i *Informers) OnClass(handler Handler[*storagev1.StorageClass]) (synced func() bool, err error) {
 	return register(i.classes, as[*storagev1.StorageClass], nil, handler)
 }
 
-// OnAttachment is OnClaim for VolumeAttachments. If they are not watched, the handler is never called.
+// OnAttachment registers a handler for VolumeAttachments. If they aren't watched, it is never called.
 func (i *Informers) OnAttachment(handler Handler[*storagev1.VolumeAttachment]) (synced func() bool, err error) {
 	if i.attachments == nil {
 		return func() bool { return true }, nil
@@ -185,7 +196,9 @@ func as[T any](obj any) T {
 }
 
 // register adds handler to c; see handlerFuncs.
-func register[T comparable](c *Cache, convert func(any) T, ignore func(any) bool, handler Handler[T]) (func() bool, error) {
+func register[T comparable](
+	c *Cache, convert func(any) T, ignore func(any) bool, handler Handler[T],
+) (func() bool, error) {
 	return addHandler(c, handlerFuncs(convert, ignore, handler))
 }
 
@@ -207,12 +220,16 @@ func (h withoutInitialList) OnAdd(obj any, isInInitialList bool) {
 	}
 }
 
-// handlerFuncs calls handler, but not for objects that ignore matches before and after a change; nil matches none.
-// The zero value of T means no object; convert must not return it for an object of the cache.
-func handlerFuncs[T comparable](convert func(any) T, ignore func(any) bool, handler Handler[T]) cache.ResourceEventHandlerFuncs {
+// handlerFuncs adapts handler to client-go. If ignore is set, objects that it matches both before
+// and after a change are skipped. The zero value of T stands for no object, so convert must not
+// return it for an object of the cache.
+func handlerFuncs[T comparable](
+	convert func(any) T, ignore func(any) bool, handler Handler[T],
+) cache.ResourceEventHandlerFuncs {
 	if ignore == nil {
 		ignore = func(any) bool { return false }
 	}
+
 	var none T
 	return cache.ResourceEventHandlerFuncs{
 		AddFunc: func(obj any) {
@@ -222,7 +239,7 @@ func handlerFuncs[T comparable](convert func(any) T, ignore func(any) bool, hand
 		},
 		UpdateFunc: func(before, after any) {
 			switch {
-			case ignore(before) && ignore(after):
+			case ignore(before) && ignore(after): // The handler has no interest in either version.
 			case before == after: // Handlers recognize a resync by getting the same pointer twice.
 				unchanged := convert(after)
 				handler(unchanged, unchanged)

@@ -13,13 +13,13 @@ import (
 // bodyLevel is the verbosity from which client-go logs response bodies.
 const bodyLevel = 8
 
-// GetSecret reads a Secret from the API server. The response is never logged, whatever the verbosity: client-go logs
-// response bodies with the logger of the context, which discards them here.
+// GetSecret reads a Secret from the API server, and keeps the response out of the log at any verbosity.
+// client-go logs response bodies with the context's logger, so it gets one that discards them.
 func GetSecret(ctx context.Context, client kubernetes.Interface, namespace, name string) (*corev1.Secret, error) {
 	return client.CoreV1().Secrets(namespace).Get(withoutBodies(ctx), name, metav1.GetOptions{})
 }
 
-// SecretValues returns the data of a Secret as CSI requests have it, nil for no Secret.
+// SecretValues converts the data of a Secret for a CSI request. It returns nil for a nil Secret.
 func SecretValues(secret *corev1.Secret) map[string]string {
 	if secret == nil {
 		return nil

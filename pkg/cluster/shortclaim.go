@@ -14,19 +14,26 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// shortClaim has the stored fields of a claim that is bound or belongs to another driver.
+// shortClaim is the compact form in which the cache stores a PersistentVolumeClaim that needs no
+// volume from this driver, because it is Bound or belongs to another driver.
 type shortClaim struct {
-	namespace, name, uid, resourceVersion, volumeName string
+	namespace       string
+	name            string
+	uid             string
+	resourceVersion string
+	volumeName      string
 
-	own bool // see ownClaim
+	// own means that the claim is this driver's; see ownClaim.
+	own bool
 
-	*claimShape             // shared by all claims with these values
-	extra       *claimExtra // nil for most claims
-
-	pending *pendingClaim // nil if it is Bound
+	*claimShape
+	// extra is nil for most claims.
+	extra *claimExtra
+	// pending is nil if the claim is Bound.
+	pending *pendingClaim
 }
 
-// claimShape has fields that are equal in many claims. It is immutable.
+// claimShape has the fields that are equal in many claims. Those claims share it, so it is immutable.
 type claimShape struct {
 	annotations map[string]string
 	class       *string
@@ -35,38 +42,57 @@ type claimShape struct {
 	phase       corev1.PersistentVolumeClaimPhase
 }
 
+// claimShapeKey is the comparable form of a claimShape, by which equal shapes are found. Its first
+// four fields are the values of annotations.
 type claimShapeKey struct {
-	ga, beta, migrated, betaClass, class, mode, request, phase string
+	provisioner     string
+	betaProvisioner string
+	migratedTo      string
+	betaClass       string
+	class           string
+	mode            string
+	request         string
+	phase           string
 }
 
 func (k claimShapeKey) size() int {
-	return len(k.ga) + len(k.beta) + len(k.migrated) + len(k.betaClass) + len(k.class) + len(k.mode) + len(k.request) + len(k.phase)
+	return len(k.provisioner) + len(k.betaProvisioner) + len(k.migratedTo) + len(k.betaClass) +
+		len(k.class) + len(k.mode) + len(k.request) + len(k.phase)
 }
 
-// maxNameBytes is the length of the longest name of an object. A longer annotation value names no object, also after it
-// is cut.
+// maxNameBytes is the length of the longest object name. Annotation values are shortened to save
+// memory, and one that was too long to name an object still names none afterwards.
 const maxNameBytes = 253
 
 // claimExtra has fields that most claims do not have. The protection of clone sources needs them.
 type claimExtra struct {
-	deletion      *metav1.Time
-	finalizers    []string // only those of this program
+	deletion *metav1.Time
+	// finalizers has only the finalizers of this program.
+	finalizers    []string
 	dataSource    *corev1.TypedLocalObjectReference
 	dataSourceRef *corev1.TypedObjectReference
-	sourceKey     string // spares the index a conversion
+	// sourceKey is the result of source.Key, so that the indexes don't have to convert the claim.
+	sourceKey string
 }
 
 // absent is the value of a missing field in a claimShapeKey, as opposed to "".
 const absent = "\x00"
 
 func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
-	f := &shortClaim{
-		namespace: t.shared(claim.Namespace), name: claim.Name, uid: sharedSuffix(string(claim.UID), claim.Spec.VolumeName),
-		resourceVersion: claim.ResourceVersion, volumeName: claim.Spec.VolumeName,
-		claimShape: t.shape(claim), pending: pendingOf(claim),
+	s := &shortClaim{
+		namespace:       t.shared(claim.Namespace),
+		name:            claim.Name,
+		uid:             sharedSuffix(string(claim.UID), claim.Spec.VolumeName),
+		resourceVersion: claim.ResourceVersion,
+		volumeName:      claim.Spec.VolumeName,
+		claimShape:      t.shape(claim),
+		pending:         pendingOf(claim),
 	}
+
 	extra := claimExtra{
-		deletion: claim.DeletionTimestamp, dataSource: claim.Spec.DataSource, dataSourceRef: claim.Spec.DataSourceRef,
+		deletion:      claim.DeletionTimestamp,
+		dataSource:    claim.Spec.DataSource,
+		dataSourceRef: claim.Spec.DataSourceRef,
 	}
 	for _, finalizer := range claim.Finalizers {
 		if finalizer == wellknown.FinalizerCloneSource || finalizer == wellknown.FinalizerProvisioningInProgress {
@@ -75,16 +101,16 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 	}
 	if extra.deletion != nil || extra.dataSource != nil || extra.dataSourceRef != nil || extra.finalizers != nil {
 		extra.sourceKey = source.Key(claim)
-		f.extra = new(extra)
+		s.extra = new(extra)
 	}
-	return f
+	return s
 }
 
-func (f *shortClaim) sourceKey() string {
-	if f.extra == nil {
+func (s *shortClaim) sourceKey() string {
+	if s.extra == nil {
 		return ""
 	}
-	return f.extra.sourceKey
+	return s.extra.sourceKey
 }
 
 func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
@@ -94,12 +120,17 @@ func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
 		}
 		return absent
 	}
+
 	request, requested := claim.Spec.Resources.Requests[corev1.ResourceStorage]
 	key := claimShapeKey{
-		ga: annotation(wellknown.AnnStorageProvisioner), beta: annotation(wellknown.AnnBetaStorageProvisioner),
-		migrated: annotation(wellknown.AnnMigratedTo), betaClass: annotation(wellknown.AnnBetaStorageClass),
-		class: orAbsent(claim.Spec.StorageClassName), mode: string(orAbsent(claim.Spec.VolumeMode)),
-		request: absent, phase: string(claim.Status.Phase),
+		provisioner:     annotation(wellknown.AnnStorageProvisioner),
+		betaProvisioner: annotation(wellknown.AnnBetaStorageProvisioner),
+		migratedTo:      annotation(wellknown.AnnMigratedTo),
+		betaClass:       annotation(wellknown.AnnBetaStorageClass),
+		class:           orAbsent(claim.Spec.StorageClassName),
+		mode:            string(orAbsent(claim.Spec.VolumeMode)),
+		request:         absent,
+		phase:           string(claim.Status.Phase),
 	}
 	if requested {
 		key.request = request.String()
@@ -115,69 +146,83 @@ func orAbsent[S ~string](value *S) S {
 }
 
 func (k claimShapeKey) shape(request resource.Quantity) *claimShape {
-	s := &claimShape{
+	shape := &claimShape{
 		annotations: map[string]string{},
 		phase:       corev1.PersistentVolumeClaimPhase(k.phase),
 	}
 	if k.request != absent {
-		s.requests = corev1.ResourceList{corev1.ResourceStorage: request.DeepCopy()}
+		shape.requests = corev1.ResourceList{corev1.ResourceStorage: request.DeepCopy()}
 	}
 	for annotation, value := range map[string]string{
-		wellknown.AnnStorageProvisioner: k.ga, wellknown.AnnBetaStorageProvisioner: k.beta,
-		wellknown.AnnMigratedTo: k.migrated, wellknown.AnnBetaStorageClass: k.betaClass,
+		wellknown.AnnStorageProvisioner:     k.provisioner,
+		wellknown.AnnBetaStorageProvisioner: k.betaProvisioner,
+		wellknown.AnnMigratedTo:             k.migratedTo,
+		wellknown.AnnBetaStorageClass:       k.betaClass,
 	} {
 		if value != absent {
-			s.annotations[annotation] = value
+			shape.annotations[annotation] = value
 		}
 	}
+
 	if k.class != absent {
-		s.class = &k.class
+		shape.class = &k.class
 	}
 	if k.mode != absent {
 		mode := corev1.PersistentVolumeMode(k.mode)
-		s.mode = &mode
+		shape.mode = &mode
 	}
-	return s
+	return shape
 }
 
 // GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
-func (f *shortClaim) GetObjectMeta() metav1.Object {
+func (s *shortClaim) GetObjectMeta() metav1.Object {
 	return &metav1.ObjectMeta{
-		Namespace: f.namespace, Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion,
+		Namespace:       s.namespace,
+		Name:            s.name,
+		UID:             types.UID(s.uid),
+		ResourceVersion: s.resourceVersion,
 	}
 }
 
-// claim returns f as a PersistentVolumeClaim. Its maps and pointers are shared.
-func (f *shortClaim) claim() *corev1.PersistentVolumeClaim {
+// claim converts back to a PersistentVolumeClaim, whose maps and pointers are shared.
+func (s *shortClaim) claim() *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
-			Namespace: f.namespace, Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion,
-			Annotations: f.annotations,
+			Namespace:       s.namespace,
+			Name:            s.name,
+			UID:             types.UID(s.uid),
+			ResourceVersion: s.resourceVersion,
+			Annotations:     s.annotations,
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
-			VolumeName: f.volumeName, StorageClassName: f.class, VolumeMode: f.mode,
-			Resources: corev1.VolumeResourceRequirements{Requests: f.requests},
+			VolumeName:       s.volumeName,
+			StorageClassName: s.class,
+			VolumeMode:       s.mode,
+			Resources:        corev1.VolumeResourceRequirements{Requests: s.requests},
 		},
-		Status: corev1.PersistentVolumeClaimStatus{Phase: f.phase},
+		Status: corev1.PersistentVolumeClaimStatus{Phase: s.phase},
 	}
-	if f.extra != nil {
-		claim.DeletionTimestamp = f.extra.deletion
-		claim.Finalizers = f.extra.finalizers
-		claim.Spec.DataSource = f.extra.dataSource
-		claim.Spec.DataSourceRef = f.extra.dataSourceRef
+
+	if s.extra != nil {
+		claim.DeletionTimestamp = s.extra.deletion
+		claim.Finalizers = s.extra.finalizers
+		claim.Spec.DataSource = s.extra.dataSource
+		claim.Spec.DataSourceRef = s.extra.dataSourceRef
 	}
-	if f.pending != nil {
-		f.pending.addTo(claim)
+	if s.pending != nil {
+		s.pending.addTo(claim)
 	}
 	return claim
 }
 
-// pendingClaim has the fields of a shortClaim that tell whether it may get an earlier volume.
+// pendingClaim has the fields that decide whether a claim may get the volume of an earlier claim with
+// the same name. Of the labels and annotations, it keeps only those that rebind.ClaimKeys names.
 type pendingClaim struct {
-	created             metav1.Time
-	labels, annotations map[string]string // those of rebind.ClaimKeys
-	selector            *metav1.LabelSelector
-	controller          *metav1.OwnerReference
+	created     metav1.Time
+	labels      map[string]string
+	annotations map[string]string
+	selector    *metav1.LabelSelector
+	controller  *metav1.OwnerReference
 }
 
 // pendingOf returns nil for a claim that is Bound.
@@ -187,12 +232,16 @@ func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
 	}
 	labels, annotations := rebind.ClaimKeys()
 	return &pendingClaim{
-		created: claim.CreationTimestamp, selector: claim.Spec.Selector, controller: metav1.GetControllerOf(claim),
-		labels: shortEntries(claim.Labels, labels), annotations: shortEntries(claim.Annotations, annotations),
+		created:     claim.CreationTimestamp,
+		selector:    claim.Spec.Selector,
+		controller:  metav1.GetControllerOf(claim),
+		labels:      shortEntries(claim.Labels, labels),
+		annotations: shortEntries(claim.Annotations, annotations),
 	}
 }
 
-// shortEntries returns the entries of m with these keys, with values no longer than a name; nil for none.
+// shortEntries returns the entries of m that have these keys, with their values shortened. It
+// returns nil if there are none.
 func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
 	for _, key := range keys {
 		if value, ok := m[key]; ok {
@@ -205,7 +254,7 @@ func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
 	return kept
 }
 
-// addTo sets the fields in a claim whose annotations are shared with others.
+// addTo copies the fields into claim. It clones the annotations first, because other claims share them.
 func (p *pendingClaim) addTo(claim *corev1.PersistentVolumeClaim) {
 	claim.CreationTimestamp = p.created
 	claim.Labels = p.labels

@@ -6,12 +6,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
-// staticNFSPV is a foreignPV that may use the directory of one of this driver's volumes; see
-// directory.StaticNFS. It is a type of its own, so that other foreign volumes don't grow.
+// staticNFSPV is the compact form in which the cache stores a hand-written PersistentVolume with an
+// nfs source. Such a PV belongs to no CSI driver, but it may mount the directory of one of this
+// driver's volumes, so the checks before DeleteVolume need to know where it points. It is a separate
+// type so that foreignPV, the form of all other PVs that aren't this driver's, stays small.
 type staticNFSPV struct {
 	foreignPV
 	server string
-	// path is in the spelling of directory.Directory.
+	// path is the exported path, without a slash at either end.
 	path   string
 	policy corev1.PersistentVolumeReclaimPolicy
 }

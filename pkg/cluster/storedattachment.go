@@ -9,12 +9,17 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// shortAttachment is the stored form of a VolumeAttachment.
+// shortAttachment is the compact form in which the cache stores a VolumeAttachment. The sidecar
+// watches them so that it doesn't delete a volume that is still attached to a node.
 type shortAttachment struct {
-	name, uid, resourceVersion string
-	volume                     string // empty for an inline volume
-	attacher, node             unique.Handle[string]
-	deletion                   *metav1.Time
+	name            string
+	uid             string
+	resourceVersion string
+	// volume is the name of the PersistentVolume. It is empty for an inline volume.
+	volume   string
+	attacher unique.Handle[string]
+	node     unique.Handle[string]
+	deletion *metav1.Time
 }
 
 // trimAttachment is the transform of the VolumeAttachment cache.
@@ -24,9 +29,13 @@ func trimAttachment(obj any) (any, error) {
 		return obj, nil
 	}
 	return &shortAttachment{
-		name: a.Name, uid: string(a.UID), resourceVersion: a.ResourceVersion, deletion: a.DeletionTimestamp,
-		volume:   ptr.Deref(a.Spec.Source.PersistentVolumeName, ""),
-		attacher: unique.Make(a.Spec.Attacher), node: unique.Make(a.Spec.NodeName),
+		name:            a.Name,
+		uid:             string(a.UID),
+		resourceVersion: a.ResourceVersion,
+		deletion:        a.DeletionTimestamp,
+		volume:          ptr.Deref(a.Spec.Source.PersistentVolumeName, ""),
+		attacher:        unique.Make(a.Spec.Attacher),
+		node:            unique.Make(a.Spec.NodeName),
 	}, nil
 }
 
@@ -35,7 +44,8 @@ func (s *shortAttachment) GetObjectMeta() metav1.Object {
 	return &metav1.ObjectMeta{Name: s.name, UID: types.UID(s.uid), ResourceVersion: s.resourceVersion}
 }
 
-// asAttachment converts an object of the VolumeAttachment cache; nil for any other object.
+// asAttachment converts an entry of the cache back to a VolumeAttachment. It returns nil for
+// anything else.
 func asAttachment(obj any) *storagev1.VolumeAttachment {
 	s, ok := obj.(*shortAttachment)
 	if !ok {
@@ -43,7 +53,10 @@ func asAttachment(obj any) *storagev1.VolumeAttachment {
 	}
 	attachment := &storagev1.VolumeAttachment{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: s.name, UID: types.UID(s.uid), ResourceVersion: s.resourceVersion, DeletionTimestamp: s.deletion,
+			Name:              s.name,
+			UID:               types.UID(s.uid),
+			ResourceVersion:   s.resourceVersion,
+			DeletionTimestamp: s.deletion,
 		},
 		Spec: storagev1.VolumeAttachmentSpec{Attacher: s.attacher.Value(), NodeName: s.node.Value()},
 	}

@@ -12,12 +12,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// claim is the transform of the claim cache.
+// claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. A claim
+// that this driver may still have to work on stays almost complete. Any other becomes a shortClaim.
 func (t *trimmer) claim(obj any) (any, error) {
 	claim, ok := obj.(*corev1.PersistentVolumeClaim)
 	if !ok {
-		return obj, nil // already trimmed, or a cache.DeletedFinalStateUnknown
+		return obj, nil // It is already trimmed, or a cache.DeletedFinalStateUnknown.
 	}
+
 	own := t.ownClaim(claim)
 	if own && !provisioned(claim) {
 		kept := *claim
@@ -29,27 +31,29 @@ func (t *trimmer) claim(obj any) (any, error) {
 		}
 		return &kept, nil
 	}
+
 	short := t.shortClaim(claim)
 	short.own = own
 	return short, nil
 }
 
-// ignoresManagedFields reports whether the trimmer drops the managed fields of obj without reading them. It needs them
-// only to learn when the node of a pending claim was selected.
+// ignoresManagedFields reports whether the trimmer drops the managedFields of obj without reading
+// them. It needs them only to learn when the node of a pending claim was selected.
 func ignoresManagedFields(obj any) bool {
 	claim, isClaim := obj.(*corev1.PersistentVolumeClaim)
 	return !isClaim || provisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
 }
 
-// provisioned reports whether a claim is bound and has no marker of a pre-release, which must be removed.
+// provisioned reports whether a claim is Bound and needs no more work. A pre-release of this program
+// put a provisioning-in-progress annotation and finalizer on claims, and those must still be removed.
 func provisioned(claim *corev1.PersistentVolumeClaim) bool {
 	_, marked := claim.Annotations[wellknown.AnnProvisioningInProgress]
 	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !marked &&
 		!slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
-// ownClaim reports whether this driver may have to provision a claim: an annotation names it, or the claim has the
-// finalizer of a pre-release.
+// ownClaim reports whether this driver may have to work on a claim, because an annotation names the
+// driver, or the claim has the obsolete provisioning-in-progress finalizer.
 func (t *trimmer) ownClaim(claim *corev1.PersistentVolumeClaim) bool {
 	return t.ours(claim.Annotations[wellknown.AnnStorageProvisioner]) ||
 		t.ours(claim.Annotations[wellknown.AnnBetaStorageProvisioner]) ||
@@ -57,7 +61,7 @@ func (t *trimmer) ownClaim(claim *corev1.PersistentVolumeClaim) bool {
 		slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
-// asClaim converts an object of the claim cache; nil for any other object.
+// asClaim converts an entry of the cache to a PersistentVolumeClaim. It returns nil for anything else.
 func asClaim(obj any) *corev1.PersistentVolumeClaim {
 	switch obj := obj.(type) {
 	case *corev1.PersistentVolumeClaim:
@@ -68,14 +72,14 @@ func asClaim(obj any) *corev1.PersistentVolumeClaim {
 	return nil
 }
 
-// irrelevant reports whether obj is a claim of another driver that has no claimExtra and asks for no volume by name. No
-// controller needs it.
+// irrelevant reports whether obj is a claim of another driver that no controller needs. Such a claim
+// isn't being deleted, has no data source or finalizer of this program, and asks for no volume by name.
 func irrelevant(obj any) bool {
-	f, ok := obj.(*shortClaim)
-	return ok && f.extra == nil && !f.own && askedVolume(obj) == ""
+	short, ok := obj.(*shortClaim)
+	return ok && short.extra == nil && !short.own && askedVolume(obj) == ""
 }
 
-// askedVolume returns the volumeName of a claim of the cache that is not bound; empty for any other object.
+// askedVolume returns the spec.volumeName of a cached claim that isn't Bound, or "" for anything else.
 func askedVolume(obj any) string {
 	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
 		return "" // This spares the conversion for nearly all claims.
@@ -88,12 +92,14 @@ func askedVolume(obj any) string {
 
 var selectedNodeField = []byte(`"f:` + wellknown.AnnSelectedNode + `"`)
 
-// selection reduces the managed fields of a claim to one entry with the time at which its node was selected. No other
-// field has that time. The result is nil if no node is selected. Given its own result, selection returns the same.
+// selection reduces the managedFields of a claim to one entry with the time at which its node was
+// selected, which no other field records. It returns nil if no node is selected or the time is
+// unknown. Given its own result, it returns the same.
 func selection(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry {
 	if claim.Annotations[wellknown.AnnSelectedNode] == "" {
 		return nil
 	}
+
 	var first *metav1.Time
 	for _, entry := range claim.ManagedFields {
 		// An entry without fields is a result of selection.
@@ -110,8 +116,8 @@ func selection(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry 
 	return []metav1.ManagedFieldsEntry{{Time: first}}
 }
 
-// NodeSelected returns when the node of a claim was selected, according to its managed fields; zero if no node is
-// selected or the time is not recorded.
+// NodeSelected returns when the node of a claim was selected, according to its managedFields. It
+// returns the zero time if no node is selected or the time isn't recorded.
 func NodeSelected(claim *corev1.PersistentVolumeClaim) time.Time {
 	if kept := selection(claim); len(kept) > 0 {
 		return kept[0].Time.Time

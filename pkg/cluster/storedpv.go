@@ -14,7 +14,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// pv is the transform of the PersistentVolume cache.
+// pv is the informer transform that shrinks a PersistentVolume before it is cached. A volume of
+// this driver keeps what its deletion needs, and is packed into a boundPV while it is Bound and not
+// being deleted. The volumes of other drivers keep very little.
 func (t *trimmer) pv(obj any) (any, error) {
 	pv, ok := obj.(*corev1.PersistentVolume)
 	if !ok {
@@ -29,7 +31,7 @@ func (t *trimmer) pv(obj any) (any, error) {
 
 	kept := trimmedPV(pv)
 	switch {
-	case kept.Spec.CSI == nil:
+	case kept.Spec.CSI == nil: // An in-tree volume has no compact form.
 	case t.isSimplyInUse(kept):
 		return newBoundPV(kept)
 	default:
@@ -65,16 +67,29 @@ func trimmedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	spec.MountOptions = nil
 	spec.VolumeMode = nil
 	spec.VolumeAttributesClassName = nil
-	spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: csi.Driver, VolumeHandle: csi.VolumeHandle, VolumeAttributes: csi.VolumeAttributes}
+	spec.CSI = &corev1.CSIPersistentVolumeSource{
+		Driver:           csi.Driver,
+		VolumeHandle:     csi.VolumeHandle,
+		VolumeAttributes: csi.VolumeAttributes,
+	}
 	if ref := spec.ClaimRef; ref != nil {
 		spec.ClaimRef = claimRef(ref.Namespace, ref.Name, sharedSuffix(string(ref.UID), pv.Name))
 	}
-	kept.Status = corev1.PersistentVolumeStatus{Phase: pv.Status.Phase, LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime}
+	kept.Status = corev1.PersistentVolumeStatus{
+		Phase:                   pv.Status.Phase,
+		LastPhaseTransitionTime: pv.Status.LastPhaseTransitionTime,
+	}
 	return &kept
 }
 
 func claimRef(namespace, name, uid string) *corev1.ObjectReference {
-	return &corev1.ObjectReference{Kind: wellknown.KindClaim, APIVersion: "v1", Namespace: namespace, Name: name, UID: types.UID(uid)}
+	return &corev1.ObjectReference{
+		Kind:       wellknown.KindClaim,
+		APIVersion: "v1",
+		Namespace:  namespace,
+		Name:       name,
+		UID:        types.UID(uid),
+	}
 }
 
 // shareValues lets a CSI volume from trimmedPV share its strings and maps with others.
@@ -94,21 +109,26 @@ func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
 	}
 }
 
-// neededAnnotations are those that the guards of a deletion read, those that its request is made from, the one that
-// tells a volume which Kubernetes has chosen from one that was rebound, and one that makes Retain harmful advice.
+// neededAnnotations are the annotations that a CSI volume keeps in the cache. They are those that
+// the checks before a deletion read, and the following.
 var neededAnnotations = append(guard.Annotations(),
-	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace, storagehelpers.AnnBoundByController,
+	// These name the Secret for DeleteVolume.
+	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
+	// This tells a volume that Kubernetes has chosen from one that was rebound to a recreated claim.
+	storagehelpers.AnnBoundByController,
+	// This marks a vcluster copy of a PV, for which the advice to set Retain would be harmful.
 	retention.AnnHostPV)
 
-// ownPV reports whether this driver may have to delete a PersistentVolume or clone it. One that another provisioner created
-// for this driver is only cloned. One that an administrator created for a volume of the in-tree plugin may prevent a deletion.
+// ownPV reports whether a PersistentVolume matters to this driver, which may have to delete or
+// clone it. One that another provisioner created for this driver is only cloned. One that an
+// administrator created for a volume of the in-tree plugin may prevent a deletion.
 func (t *trimmer) ownPV(pv *corev1.PersistentVolume) bool {
 	return (pv.Spec.CSI != nil && t.ours(pv.Spec.CSI.Driver)) ||
 		t.ours(pv.Annotations[wellknown.AnnProvisionedBy]) || t.ours(pv.Annotations[wellknown.AnnMigratedTo]) ||
 		t.handle(pv) != ""
 }
 
-// asPV converts an object of the PersistentVolume cache; nil for any other object.
+// asPV converts an entry of the cache to a PersistentVolume. It returns nil for anything else.
 func asPV(obj any) *corev1.PersistentVolume {
 	switch obj := obj.(type) {
 	case *corev1.PersistentVolume:

@@ -11,8 +11,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// trimmer has the transform functions of the caches. Objects that a controller may have to work on
-// keep their API type. All others get a compact form, because a cluster may have tens of thousands:
+// trimmer has the informer transforms that shrink objects before they are cached. Objects that a
+// controller may have to work on keep their API type. All others get a compact form, because a
+// cluster may have tens of thousands:
 //
 //	PersistentVolumeClaim  shortClaim                       read with asClaim
 //	PersistentVolume       boundPV, foreignPV, staticNFSPV  read with asPV
@@ -21,10 +22,13 @@ import (
 // A streaming list passes each result to the transform a second time. That result may be an entry
 // which readers already have (see Cache.reuse), so a transform must never write to it.
 type trimmer struct {
-	driver, inTree string
-	lastApplied    bool                                  // see InformersConfig.LastApplied
-	handle         func(*corev1.PersistentVolume) string // see InformersConfig.Handle
+	// These four fields come from the InformersConfig fields of the same names.
+	driver      string
+	inTree      string
+	lastApplied bool
+	handle      func(*corev1.PersistentVolume) string
 
+	// The interners let cached objects share equal values.
 	strings *interner[string, string]
 	shapes  *interner[claimShapeKey, *claimShape]
 	maps    *interner[string, map[string]string]
@@ -32,7 +36,8 @@ type trimmer struct {
 
 func newTrimmer(driver, inTree string) *trimmer {
 	return &trimmer{
-		driver: driver, inTree: inTree,
+		driver: driver,
+		inTree: inTree,
 		handle: func(pv *corev1.PersistentVolume) string {
 			if csi := pv.Spec.CSI; csi != nil && csi.Driver == driver {
 				return csi.VolumeHandle
@@ -53,9 +58,10 @@ func (t *trimmer) shared(s string) string {
 // ours reports whether name is that of the driver, or of the in-tree plugin that it replaces.
 func (t *trimmer) ours(name string) bool { return name != "" && (name == t.driver || name == t.inTree) }
 
-// dropLastApplied doesn't write to annotations that it has been called with before.
+// dropLastApplied removes kubectl's last-applied-configuration annotation. It looks first, because
+// even deleting a missing key is a write, and readers may already be using the map.
 func dropLastApplied(annotations map[string]string) {
-	if _, found := annotations[wellknown.AnnLastApplied]; found { //nolint:staticcheck // Even deleting a missing key is a write.
+	if _, found := annotations[wellknown.AnnLastApplied]; found { //nolint:staticcheck // Any delete is a write.
 		delete(annotations, wellknown.AnnLastApplied)
 	}
 }
@@ -69,7 +75,7 @@ func sharedSuffix(s, whole string) string {
 	return s
 }
 
-// sharedMap returns a map equal to m that all objects share; nil if it is empty.
+// sharedMap returns a map equal to m that all objects share, or nil if m is empty.
 func (t *trimmer) sharedMap(m map[string]string) map[string]string {
 	if len(m) == 0 {
 		return nil
@@ -79,7 +85,7 @@ func (t *trimmer) sharedMap(m map[string]string) map[string]string {
 		id = append(append(id, key...), 0)
 		id = append(append(id, m[key]...), 0)
 	}
-	// A map keeps the room of its deleted entries, and so does a clone of it.
+	// The entries are collected into a new map, because even a clone keeps the room of deleted entries.
 	return t.maps.get(string(id), func() map[string]string { return maps.Collect(maps.All(m)) })
 }
 

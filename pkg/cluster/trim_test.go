@@ -363,8 +363,8 @@ func TestTheInternerIsBounded(t *testing.T) {
 			if got := i.get(n, func() int { return n }); got != n {
 				t.Fatalf("%s: got %d for %d", name, got, n)
 			}
-			if len(i.values) > maxInterned || len(i.values)*size > maxInternedBytes || i.bytes != len(i.values)*size {
-				t.Fatalf("%s: %d values with %d bytes are remembered", name, len(i.values), i.bytes)
+			if len(i.values) > maxInterned || len(i.values)*size > maxInternedBytes || i.keyBytes != len(i.values)*size {
+				t.Fatalf("%s: %d values with %d bytes are remembered", name, len(i.values), i.keyBytes)
 			}
 		}
 		if _, there := i.values[0]; there {

@@ -17,15 +17,15 @@ import (
 	"k8s.io/client-go/util/retry"
 )
 
-// ErrGone means that the object does not exist any more, or that another one has its name.
+// ErrGone means that the object to be changed no longer exists, or that another one has taken its name.
 var ErrGone = errors.New("it is gone")
 
 // conflictBackoff is the backoff of updates and patches after a conflict.
 var conflictBackoff = wait.Backoff{Steps: 5, Duration: 10 * time.Millisecond, Factor: 3, Jitter: 0.2}
 
-// UpdateClaim reads a claim from the API server, checks its UID ("" means any), calls change and updates the claim. It
-// returns the updated claim. After a conflict it starts again, up to four times. change returns false if no update is needed.
-// The error is ErrGone or that of the API server.
+// UpdateClaim reads a claim from the API server, checks its UID unless uid is empty, calls change,
+// and writes and returns the result. change returns false if no update is needed. After a conflict,
+// it starts again, up to four times. The error wraps either ErrGone or the API server's error.
 func UpdateClaim(ctx context.Context, client kubernetes.Interface, ref types.NamespacedName, uid types.UID,
 	change func(*corev1.PersistentVolumeClaim) bool,
 ) (*corev1.PersistentVolumeClaim, error) {
@@ -36,7 +36,7 @@ func UpdateClaim(ctx context.Context, client kubernetes.Interface, ref types.Nam
 	return claim, nil
 }
 
-// UpdateSnapshot is UpdateClaim for VolumeSnapshots.
+// UpdateSnapshot is like UpdateClaim, but for a VolumeSnapshot.
 func UpdateSnapshot(ctx context.Context, client snapclientset.Interface, ref types.NamespacedName, uid types.UID,
 	change func(*snapv1.VolumeSnapshot) bool,
 ) (*snapv1.VolumeSnapshot, error) {
@@ -53,8 +53,10 @@ type typedClient[T metav1.Object] interface {
 	Update(ctx context.Context, object T, options metav1.UpdateOptions) (T, error)
 }
 
-// update is UpdateClaim for any type.
-func update[T metav1.Object](ctx context.Context, client typedClient[T], name string, uid types.UID, change func(T) bool) (T, error) {
+// update implements UpdateClaim for any type.
+func update[T metav1.Object](
+	ctx context.Context, client typedClient[T], name string, uid types.UID, change func(T) bool,
+) (T, error) {
 	var object T
 	retriable := func(err error) bool { return apierrors.IsConflict(err) && ctx.Err() == nil }
 	err := retry.OnError(conflictBackoff, retriable, func() (err error) {
@@ -69,6 +71,7 @@ func update[T metav1.Object](ctx context.Context, client typedClient[T], name st
 		}
 		return err
 	})
+
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}

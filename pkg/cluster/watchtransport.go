@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// adaptWatches sends a request. If it is a watch, it makes that cheaper to serve and to resume.
+// adaptWatches is HTTP middleware for requests to the API server. It turns off the compression of
+// watches, and lets client-go resume a watch whose connection was closed.
 func adaptWatches(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodGet || r.URL.Query().Get("watch") != "true" {
 		return next.RoundTrip(r)
@@ -35,7 +36,7 @@ const closedAfterFailedWrite = "http2: client connection force closed"
 // would then list again instead of resuming the watch.
 //
 // A connection that is dropped because it has been silent keeps its error, because detecting that
-// takes longer than shortOutage.
+// takes longer than the outage after which a cache must list again (shortOutage).
 type resumableBody struct{ io.ReadCloser }
 
 // Read implements io.Reader.

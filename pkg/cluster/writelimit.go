@@ -6,23 +6,30 @@ import (
 	"sync"
 )
 
-// maxWrites is the highest number of concurrent writes of one client. Clients share an HTTP/2 connection, on which
-// the API server accepts 100 concurrent requests. For more than that the transport opens connections, and each TLS handshake
-// costs more than the request. The rest is for reads, watches and events.
+// maxWrites is the highest number of concurrent writes of one client. Clients share an HTTP/2
+// connection, on which the API server accepts 100 concurrent requests. Beyond that, the transport
+// opens more connections, and each TLS handshake costs more than the request. The remaining streams
+// are for reads, watches and events.
 const maxWrites = 64
 
-// writeLimiter limits the number of concurrent writes to maxWrites, and to less while the API server answers 429, as API
-// Priority and Fairness does: each 429 halves the limit, and each full round of accepted writes adds one. client-go
-// retries the refused writes. Reads and watches are not limited. It may be used concurrently.
+// writeLimiter limits the number of concurrent writes to maxWrites, and to fewer while the API
+// server responds with 429, as API Priority and Fairness does. A 429 halves the limit, and each
+// full round of accepted writes adds one. client-go retries the refused writes. Reads and watches
+// aren't limited. It is safe for concurrent use.
 type writeLimiter struct {
-	next   http.RoundTripper
-	tokens chan struct{} // has a token for each write that may start
+	next http.RoundTripper
+	// tokens has a token for each write that may start.
+	tokens chan struct{}
 
-	mu       sync.Mutex
-	limit    int // 1 to maxWrites
-	surplus  int // tokens of running writes that release must drop, because the limit is lower now
-	halvings int // how often the limit was halved
-	accepted int // writes since the limit last changed
+	mu sync.Mutex
+	// limit is the current limit, from 1 to maxWrites.
+	limit int
+	// surplus is how many tokens release must drop, because the limit has been lowered.
+	surplus int
+	// halvings counts how often the limit has been halved.
+	halvings int
+	// accepted counts the accepted writes since the limit last changed.
+	accepted int
 }
 
 // limitWrites wraps a transport with a writeLimiter.
@@ -44,10 +51,12 @@ func (l *writeLimiter) RoundTrip(r *http.Request) (*http.Response, error) {
 	case <-r.Context().Done():
 		return nil, context.Cause(r.Context())
 	}
+
 	l.mu.Lock()
 	halvings := l.halvings
 	l.mu.Unlock()
 	response, err := l.next.RoundTrip(r)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
@@ -57,8 +66,8 @@ func (l *writeLimiter) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// adjust adapts the limit to the answer to a write. halvings is the count from before the write: if the limit was halved
-// since then, a refusal does not halve it again.
+// adjust adapts the limit to the response to a write. halvings is the count from before the write.
+// If the limit has been halved since then, a refusal doesn't halve it again.
 func (l *writeLimiter) adjust(halvings int, refused bool) {
 	switch {
 	case refused && halvings == l.halvings:
@@ -82,7 +91,7 @@ func (l *writeLimiter) release() {
 		l.surplus--
 		return
 	}
-	l.tokens <- struct{}{} // does not block: there are at most maxWrites tokens
+	l.tokens <- struct{}{} // This doesn't block, because there are at most maxWrites tokens.
 }
 
 // WrappedRoundTripper implements net.RoundTripperWrapper of apimachinery.
