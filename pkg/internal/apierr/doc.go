@@ -1,3 +1,3 @@
-// Package apierr says what an error of a request to the API server means for the next attempt. Package outcome does
-// that for the driver.
+// Package apierr classifies the errors of requests to the API server, so that callers can decide
+// whether to try again. Package outcome does the same for calls to the CSI driver.
 package apierr

@@ -19,21 +19,24 @@ import (
 
 // Caches are the shared informers of one driver's sidecar.
 type Caches struct {
-	// Informers watch claims, PersistentVolumes, StorageClasses and what else the driver calls for.
+	// Informers watch claims, PersistentVolumes, StorageClasses and whatever else the driver needs.
 	Informers *cluster.Informers
-	// Topology has the driver's nodes; in node deployment only this one. It is nil without topology and capacity.
+	// Topology has the topology of the driver's nodes, or with --node-deployment that of this node
+	// alone. Otherwise, it is nil unless the driver has a topology or capacity is published.
 	Topology *segments.Index
-	// Reader reads the input of decisions from both, and from the API server.
+	// Reader gathers the objects that the controllers decide on, from these caches and the API server.
 	Reader *lookup.Reader
 }
 
-// New returns the caches for a driver, with the PVs and PVCs of all nodes. It sends no request; Run does.
+// New returns the caches for a driver, with the PVs and PVCs of all nodes. No request is sent before Run.
 func New(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
 	return newCaches(ctx, o, clients, identity, false)
 }
 
-// ForSidecar is New, but in node deployment the caches have only what this node needs.
-func ForSidecar(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
+// ForSidecar is like New, but with --node-deployment the caches store only what this node needs.
+func ForSidecar(
+	ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity,
+) (*Caches, error) {
 	return newCaches(ctx, o, clients, identity, o.Node.Enabled)
 }
 
@@ -56,7 +59,9 @@ type scopedCache struct {
 func (c scopedCache) NodeScope() *nodecache.Scope { return c.scope }
 
 //nolint:contextcheck // the index of a cache has no context
-func newCaches(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity, forOneNode bool) (*Caches, error) {
+func newCaches(
+	ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity, forOneNode bool,
+) (*Caches, error) {
 	settings, err := o.Settings(identity)
 	if err != nil {
 		return nil, err
@@ -68,9 +73,13 @@ func newCaches(ctx context.Context, o *options.Options, clients *cluster.Clients
 	var scope *nodecache.Scope
 	if forOneNode {
 		scope = nodecache.NewScope(provisioning.Instance{
-			Settings: settings, Translator: translator, Node: o.NodeName(), Topology: identity.Node.GetAccessibleTopology(),
+			Settings:   settings,
+			Translator: translator,
+			Node:       o.NodeName(),
+			Topology:   identity.Node.GetAccessibleTopology(),
 		})
 	}
+
 	informers, cache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
 	if err != nil {
 		return nil, err
@@ -112,7 +121,8 @@ func newCaches(ctx context.Context, o *options.Options, clients *cluster.Clients
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
 }
 
-// newInformers returns informers, and the view that a lookup.Reader has of them. A nil scope means the whole cluster.
+// newInformers returns informers, and the view that a lookup.Reader has of them. A nil scope means
+// the whole cluster.
 func newInformers(cfg cluster.InformersConfig, scope *nodecache.Scope) (*cluster.Informers, lookup.Cache, error) {
 	if scope == nil {
 		informers, err := cluster.NewInformers(cfg)
@@ -131,7 +141,7 @@ func informersConfig(
 		Driver:              settings.Driver,
 		InTree:              settings.InTree,
 		Attachments:         settings.Capabilities.PublishUnpublish,
-		OptionalAttachments: !o.Node.Enabled, // too expensive on every node
+		OptionalAttachments: !o.Node.Enabled, // Watching them on every node is too expensive.
 		NoStandby:           !o.Election.Enabled,
 		FromWatchCache:      o.Node.Enabled,
 		LastApplied:         settings.CreateMetadata.Annotations.Has(wellknown.AnnLastApplied),

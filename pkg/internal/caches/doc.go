@@ -1,3 +1,3 @@
-// Package caches makes the informers that a driver and the options call for. The sidecar and the command explain share
-// it, so that both see the same objects.
+// Package caches builds the shared informers that a CSI driver's capabilities and the flags call for.
+// Both the sidecar and the kubectl plugin's explain command use it, so that they see the same objects.
 package caches

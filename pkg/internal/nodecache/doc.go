@@ -1,8 +1,8 @@
-// Package nodecache decides which PVs and PVCs the sidecar of one node stores, so that its memory
-// doesn't grow with the volumes of other nodes. It sends no requests.
+// Package nodecache decides which PVs and PVCs a sidecar caches with --node-deployment, where each
+// node runs one, so that its memory doesn't grow with the volumes of other nodes. It sends no requests.
 //
 // An object that such a cache lacks may well exist. Before you add a reader or a rule, see
-// docs/design/node-caches.md, which lists what is stored, and defines a local PV.
+// docs/design/node-caches.md, which lists what is stored.
 //
 // # Leaving the cache is not a deletion
 //
@@ -12,13 +12,17 @@
 //
 // # Why each reader is safe
 //
-//   - Twins, by handle or directory, also of a volume without a PV: only local PVs count. The list
-//     after a takeover skips the others too.
-//   - The guard ClaimDeleted: PVCs that ask for a volume aren't Bound. The PVC in claimRef is read
-//     before the deletion, and so are those of released twins, with the design page's exception.
-//   - The guard NoClaimToRebind, and the holds on a source's finalizer: Bound PVCs don't count.
-//   - The guard ClonesFinished, and the standing of an open operation: a Bound PVC orphans an
-//     operation, just like a missing one. The PVC is read where the difference decides about data.
+// A local PV is one of this driver that this node has created or can reach. A guard is a check before
+// DeleteVolume, and an operation is all CreateVolume calls for one PVC. To read is to ask the API server.
+//
+//   - The search for twins, which share a volume's handle or directory, counts only local PVs, even
+//     for a volume that has no PV. The list after a takeover skips the others too.
+//   - The guard ClaimDeleted looks for PVCs that ask for a volume, and those aren't Bound. The PVC in
+//     claimRef is read before the deletion, and so are those of released twins, with the design
+//     page's exception.
+//   - The guard NoClaimToRebind ignores Bound PVCs, and so does the finalizer of a data source.
+//   - For the guard ClonesFinished and for an unfinished operation, a Bound PVC needs no new volume,
+//     just like a missing one. The PVC is read where the difference decides about data.
 //   - The PV that ends an operation, or was just saved, is local. A PV that turns out to have the
 //     name of a new one is read.
 //   - The PV finalizer and the copies of a delete delay are written only to stored PVs, with their

@@ -16,10 +16,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// uniqueDigits is the number of digits of a UID from which two volume names are never equal in practice.
+// uniqueDigits is how many digits of a PVC's UID make a volume name unique in practice.
 const uniqueDigits = 16
 
-// Scope tells the objects that one node needs from the rest. It is safe for concurrent use.
+// Scope decides which PVs and PVCs the sidecar of one node keeps in its informer caches, when each
+// node runs its own sidecar (--node-deployment). It is safe for concurrent use.
 type Scope struct {
 	instance provisioning.Instance
 	caches   Caches
@@ -83,8 +84,9 @@ func (s *Scope) mayTakeName(pv *corev1.PersistentVolume) bool {
 	return hasShortNames && volume.UIDIn(pv.Name) == ""
 }
 
-// mayRebind reports whether the next PVC of the same name may have to wait for pv. That PVC can
-// come to any node, and while pv still shows as Bound. A missing class may be about to come back.
+// mayRebind reports whether the class of pv may give the volume to the next PVC of the same name,
+// which then has to wait for pv. That PVC can come to any node, even while pv still shows as Bound.
+// A missing class counts too, because it may be about to come back.
 func (s *Scope) mayRebind(pv *corev1.PersistentVolume) bool {
 	name := storagehelpers.GetPersistentVolumeClass(pv)
 	if name == "" {
@@ -103,7 +105,7 @@ func (s *Scope) isLocal(pv *corev1.PersistentVolume) bool {
 // NeedsClaim reports whether the node stores a PVC.
 func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 	isInUse := rebind.IsBound(claim) && claim.DeletionTimestamp == nil
-	if !isInUse || hasFormerMarker(claim) || s.selectsNode(claim) {
+	if !isInUse || hasObsoleteMarker(claim) || s.selectsNode(claim) {
 		return true
 	}
 
@@ -112,14 +114,17 @@ func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 	// created while a cached local PV names it.
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	hasLocalPV := s.isLocal(s.caches.PV(claim.Spec.VolumeName)) || slices.ContainsFunc(s.caches.PVsNaming(name), s.isLocal)
-	return hasLocalPV || slices.ContainsFunc(s.caches.ClaimsBySource(source.ClaimKey(name.Namespace, name.Name)), s.selectsNode)
+	return hasLocalPV ||
+		slices.ContainsFunc(s.caches.ClaimsBySource(source.ClaimKey(name.Namespace, name.Name)), s.selectsNode)
 }
 
 func (s *Scope) selectsNode(claim *corev1.PersistentVolumeClaim) bool {
 	return volume.SelectedNode(claim) == s.instance.Node
 }
 
-func hasFormerMarker(claim *corev1.PersistentVolumeClaim) bool {
+// hasObsoleteMarker reports whether a PVC still has the provisioning-in-progress annotation or
+// finalizer that a pre-release of this program set.
+func hasObsoleteMarker(claim *corev1.PersistentVolumeClaim) bool {
 	_, annotated := claim.Annotations[wellknown.AnnProvisioningInProgress]
 	return annotated || slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }

@@ -1,6 +1,8 @@
-// Package optional has interfaces that are found by a type assertion, because a released interface cannot gain methods.
-// Such an assertion fails in silence. They are here so that package app, which connects the parts, can check at compile
-// time that ours implement them. An interface whose package may import the implementation is checked there instead.
+// Package optional has the methods that were added to the controllers' dependencies after their
+// interfaces were released. A released interface can't gain methods, so callers find these with a
+// type assertion, which fails silently. They are declared here so that package app, which connects
+// the parts, can check at compile time that our types implement them. An interface whose package
+// may import the implementation is checked there instead.
 package optional
 
 import (
@@ -16,42 +18,47 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// Rebinder is a deleter.Creations that gives claims the volumes of earlier ones.
+// Rebinder extends deleter.Creations, the deleter's view of the provisioner, for rebinding. That
+// feature gives a recreated claim the volume of an earlier claim with the same name.
 type Rebinder interface {
+	// Circumstances returns what the provisioner knows about a pending claim that may get such a volume.
 	Circumstances(claim types.UID) rebind.Circumstances
 }
 
-// Contender is a provisioner.Ownership that orders the nodes for a claim.
+// Contender extends provisioner.Ownership for --node-deployment with immediate binding, where the
+// sidecars of all nodes take turns to select their own node for a claim.
 type Contender interface {
-	// Taken is called for each claim that another node has.
+	// Taken is called for each claim that has another node selected.
 	Taken(claim *corev1.PersistentVolumeClaim)
-	// GaveBack is called before this node gives a claim back.
+	// GaveBack is called before this node deselects itself, because it can't create the claim's volume.
 	GaveBack(claim types.UID)
-	// Contends reports whether another node takes a claim of the class that this one gives back.
+	// Contends reports whether the nodes themselves choose one of them for the claims of the class.
 	Contends(class *storagev1.StorageClass) bool
 }
 
-// AllNodes is a lookup.Topologies that knows all nodes.
+// AllNodes extends lookup.Topologies if that knows the topology of all nodes.
 type AllNodes interface {
 	// Unreachable reports whether it is certain that no node can reach a volume with these topologies.
 	Unreachable(accessible []*csi.Topology) bool
 }
 
-// NodeLabels is a lookup.Topologies that knows the labels of nodes.
+// NodeLabels extends lookup.Topologies if that knows the labels of nodes.
 type NodeLabels interface {
 	// Reaches reports whether the node satisfies the affinity of a volume.
 	Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error)
 }
 
-// CloneOperations is a deleter.Creations that knows which volumes are being copied.
+// CloneOperations extends deleter.Creations, so that a volume isn't deleted while it is being cloned.
 type CloneOperations interface {
-	// AwaitRecords returns when the operations of earlier processes are read, when that is given up, or when ctx ends.
+	// AwaitRecords blocks until the provisioner has read the Leases in which earlier processes recorded
+	// their CreateVolume calls. It also returns if the provisioner gives up on that, or ctx ends.
 	AwaitRecords(ctx context.Context)
-	// Clones returns the operations that copy the volume of a claim. released is when that volume was released.
+	// Clones returns the unfinished clones of a claim's volume. released is when that volume was released.
 	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
 }
 
-// Reconnector is a VolumeDriver of the provisioner or the deleter that reports when its connection comes back.
+// Reconnector extends the VolumeDriver of the provisioner or the deleter.
 type Reconnector interface {
+	// OnReconnect registers f to be called whenever the connection to the CSI driver is restored.
 	OnReconnect(f func())
 }

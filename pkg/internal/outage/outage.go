@@ -1,6 +1,6 @@
-// Package outage makes an outage of the API server count as a single failure of an informer. client-go doubles its
-// backoff after each failure, up to a minute, and shared informers cannot configure that. Without this package, a cache
-// would stay stale for that long after the server is back.
+// Package outage makes an outage of the API server count as a single failure of an informer. client-go
+// doubles its backoff after each failure, up to a minute, and shared informers can't configure that.
+// Without this package, a cache would stay stale for that long after the server is back.
 package outage
 
 import (
@@ -20,29 +20,33 @@ import (
 )
 
 const (
-	// Jitter makes each pause up to twice as long.
+	// The pause between two probes grows from firstPause to longestPause. Jitter can double it.
 	firstPause   = 250 * time.Millisecond
 	longestPause = 2 * time.Second
-	// After quickDenials, the permission is probably missing for good, and deniedPause spares the audit log.
+	// After quickDenials responses of 401 or 403, the permission is probably missing for good. The
+	// probes then slow down to deniedPause, to spare the audit log.
 	quickDenials = 60
 	deniedPause  = 30 * time.Second
 )
 
 type listFunc[L runtime.Object] = func(context.Context, metav1.ListOptions) (L, error)
 
-// Await returns immediately unless err shows that the API server is unavailable. In that case it lists one item until
-// the server is back or ctx ends, and passes each failure to report.
+// Await returns immediately unless err shows that the API server is unavailable. In that case, it
+// keeps listing one item until the server is back or ctx ends, and passes each failure to report.
 func Await[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {
 	probeWhile(ctx, isUnavailable, err, list, report)
 }
 
-// AwaitAccess is like Await, but also waits while the API server responds with 401 or 403. Call it only after a failed
-// list. An informer that may list but not watch stays current only by listing again, and nothing must hold that up.
+// AwaitAccess is like Await, but also waits while the API server responds with 401 or 403. Call it
+// only after a failed list. An informer that may list but not watch stays current only by listing
+// again, and nothing must hold that up.
 func AwaitAccess[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {
 	probeWhile(ctx, func(err error) bool { return isUnavailable(err) || apierr.Denied(err) }, err, list, report)
 }
 
-func probeWhile[L runtime.Object](ctx context.Context, isOutage func(error) bool, err error, list listFunc[L], report func(error)) {
+func probeWhile[L runtime.Object](
+	ctx context.Context, isOutage func(error) bool, err error, list listFunc[L], report func(error),
+) {
 	denials := 0
 	for failures := 0; isOutage(err) && ctx.Err() == nil; failures++ {
 		report(err)
@@ -53,17 +57,19 @@ func probeWhile[L runtime.Object](ctx context.Context, isOutage func(error) bool
 				pause = deniedPause
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait.Jitter(pause, 1)):
-			// The request has no timeout of its own, or a server that is merely slow would never count as reachable.
+			// The request has no timeout of its own, or a server that is merely slow would never count as
+			// reachable.
 			_, err = list(ctx, metav1.ListOptions{Limit: 1})
 		}
 	}
 }
 
-// isUnavailable reports whether the request got no response, only a load balancer's, or a 503. An API server that is
-// overloaded responds with 429 or 504, and is protected by the backoff of client-go.
+// isUnavailable reports whether the request got no response, only a load balancer's, or a 503. An
+// overloaded API server responds with 429 or 504, and is left to the backoff of client-go.
 func isUnavailable(err error) bool {
 	if response, ok := errors.AsType[*apierrors.StatusError](err); ok {
 		switch response.Status().Code {

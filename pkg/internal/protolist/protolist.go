@@ -19,7 +19,7 @@ import (
 // magic begins each response in protobuf. A runtime.Unknown follows, which wraps the list.
 const magic = "k8s\x00"
 
-// Numbers of protobuf fields: of the type and the list in runtime.Unknown, and of the parts of every list.
+// These are protobuf field numbers. The first two are in runtime.Unknown, and the others in every list.
 const (
 	fieldTypeMeta = 1
 	fieldWrapped  = 2
@@ -34,8 +34,8 @@ func IsProtobuf(body *bufio.Reader) bool {
 	return string(start) == magic
 }
 
-// Read calls visit with each encoded item of a list of that kind of objects. visit must keep no
-// reference to its argument. If Read returns an error, the items must not be taken for the list.
+// Read calls visit with each encoded item of a list, whose items must have the given kind. visit must
+// keep no reference to its argument. If Read returns an error, the caller must discard the items.
 func Read(body *bufio.Reader, item schema.GroupVersionKind, visit func(data []byte) error) (metav1.ListMeta, error) {
 	var (
 		kind    runtime.TypeMeta
@@ -58,9 +58,9 @@ func Read(body *bufio.Reader, item schema.GroupVersionKind, visit func(data []by
 	})
 
 	switch {
-	case err != nil:
+	case err != nil: // The first error is the one to report.
 	case list.ResourceVersion == "":
-		err = io.ErrUnexpectedEOF // It must not be taken for an empty list.
+		err = io.ErrUnexpectedEOF // A truncated response must not pass for an empty list.
 	case kind.APIVersion != item.GroupVersion().String(), kind.Kind != item.Kind+"List":
 		// Protobuf would decode most other lists as this one too.
 		err = fmt.Errorf("unexpected kind %q in version %q", kind.Kind, kind.APIVersion)
@@ -87,8 +87,8 @@ func readWrapped(wrapped io.Reader, visit func(data []byte) error) (list metav1.
 	return list, err
 }
 
-// eachField calls read with each field of a protobuf message whose fields all have a length. A message that ends
-// within a field is an error.
+// eachField calls read with each field of a protobuf message whose fields are all length-delimited.
+// It returns an error if the message ends within a field.
 func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) error) error {
 	for {
 		number, value, err := nextField(message)
@@ -98,6 +98,7 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 		if err := read(number, value); err != nil {
 			return err
 		}
+		// Skip the part of the field that read has left.
 		if _, err := io.Copy(io.Discard, value); err != nil {
 			return err
 		}
@@ -107,7 +108,8 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 	}
 }
 
-// nextField begins to read a field. value is nil at the end of the message, and with an error.
+// nextField reads the header of a field, and returns a reader for its value. That reader is nil at
+// the end of the message, and after an error.
 func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, err error) {
 	const (
 		typeBits       = 3
@@ -120,6 +122,7 @@ func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, e
 	if err != nil {
 		return 0, nil, err
 	}
+
 	length, err := binary.ReadUvarint(message)
 	switch {
 	case errors.Is(err, io.EOF):

@@ -1,5 +1,6 @@
-// Package serverclock follows the API server's clock. A delete delay counts from a timestamp that the API server wrote,
-// so a node whose clock is ahead would otherwise delete volumes early, and a workstation would misjudge Leases and deadlines.
+// Package serverclock follows the API server's clock. A delete delay, which postpones DeleteVolume
+// after a PV is released, counts from a timestamp that the API server wrote. By its own clock, a node
+// that is ahead would delete volumes early, and a workstation would misjudge Leases and deadlines.
 package serverclock
 
 import (
@@ -11,15 +12,19 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// tolerance is the largest difference that is ignored. The Date header has whole seconds, and takes time to arrive.
+// tolerance is the largest difference between the clocks that is ignored. The Date header has only
+// whole seconds, and takes time to arrive.
 const tolerance = 5 * time.Second
 
-// Clock follows the Date header of responses. Until it has seen one, it trusts the local clock. It is safe for
-// concurrent use.
+// Clock follows the Date header of responses. Until it has seen one, it trusts the local clock. It
+// is safe for concurrent use.
 type Clock struct{ latest atomic.Pointer[reading] }
 
 // reading is a Date header with the local time of its arrival.
-type reading struct{ date, received time.Time }
+type reading struct {
+	date     time.Time
+	received time.Time
+}
 
 // Client is a client whose responses set a Clock.
 type Client struct {
@@ -46,8 +51,8 @@ func (c *Clock) Observe(response *http.Response) {
 	}
 }
 
-// Now returns the API server's time, which can be up to a second behind because the header has whole seconds. A nil Clock
-// returns the local time.
+// Now returns the API server's time, which can be up to a second behind because the header has
+// whole seconds. A nil Clock returns the local time.
 func (c *Clock) Now() time.Time {
 	if c == nil || c.latest.Load() == nil {
 		return time.Now()
@@ -56,14 +61,15 @@ func (c *Clock) Now() time.Time {
 	return latest.date.Add(time.Since(latest.received))
 }
 
-// Skew returns how far now, a result of time.Now, is ahead of the API server. It is never negative, because a proxy may
-// have written the header, and must not be able to shorten a delay.
+// Skew returns how far now, a result of time.Now, is ahead of the API server. It is never negative,
+// because a proxy may have written the header, and must not be able to shorten a delay.
 func (c *Clock) Skew(now time.Time) time.Duration {
 	latest := c.latest.Load()
 	if latest == nil {
 		return 0
 	}
-	// The time since the response is monotonic, so a jump of the local clock shows even before the next response.
+	// The time since the response is monotonic, so a jump of the local clock shows even before the
+	// next response.
 	serverNow := latest.date.Add(now.Sub(latest.received))
 	if skew := now.Sub(serverNow); skew > tolerance {
 		return skew
@@ -71,15 +77,15 @@ func (c *Clock) Skew(now time.Time) time.Duration {
 	return 0
 }
 
-// Postponement returns how much later a wait that counts from the release of pv must end by the local clock. seen is
-// when this process first saw the release.
+// Postponement returns how much to extend a wait that counts from the release of pv, to make up for
+// a local clock that is ahead. seen is when this process first saw the release.
 func (c *Clock) Postponement(pv *corev1.PersistentVolume, seen, now time.Time) time.Duration {
 	released := pv.Status.LastPhaseTransitionTime
 	if released.IsZero() { // The wait counts from seen, which is a local time already.
 		return 0
 	}
-	// The release cannot be later than when it was seen, so a wrong header does not keep a volume forever. Both ages are
-	// measured from now, because the local clock may have jumped since seen.
+	// The release can't be later than when it was seen, so a wrong header doesn't keep a volume
+	// forever. Both ages are measured from now, because the local clock may have jumped since seen.
 	apparentAge := now.Sub(released.Time)
 	observedAge := now.Sub(seen)
 	return max(0, min(c.Skew(now), apparentAge-observedAge))
