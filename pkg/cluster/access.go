@@ -17,8 +17,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// ErrNotGranted means that RBAC doesn't grant the service account a verb. The request was either
-// refused or not sent.
+// ErrNotGranted means that a request was refused or not sent, because RBAC doesn't grant its verb.
 var ErrNotGranted = errors.New("an RBAC permission is missing")
 
 const (
@@ -40,7 +39,7 @@ type Access struct {
 	resource  schema.GroupResource
 	namespace string
 
-	// reviewing ensures that only one review runs at a time.
+	// reviewing lets only one review run at a time.
 	reviewing sync.Mutex
 
 	mu sync.Mutex

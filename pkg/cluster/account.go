@@ -25,8 +25,7 @@ func isSystemAccount(cfg *rest.Config) bool {
 	return strings.HasPrefix(user, "system:serviceaccount:"+metav1.NamespaceSystem+":")
 }
 
-// subjectOf returns the user that a JSON Web Token names, or "" for any other token. It doesn't
-// verify the token.
+// subjectOf returns the user that a JSON Web Token names, without verifying it, or "" for other tokens.
 func subjectOf(token string) string {
 	_, signed, _ := strings.Cut(token, ".")
 	encoded, _, _ := strings.Cut(signed, ".")

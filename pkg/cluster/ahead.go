@@ -13,12 +13,10 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// This file detects a cache whose resource version is higher than the API server's, as happens after
-// etcd is restored from a backup. Such a cache may hold objects that no longer exist.
-
 const (
-	// behindLimit is how long the API server may be behind a cache. Behind a load balancer, the
-	// revision of kine (the etcd substitute of k3s) can step back for a second.
+	// behindLimit is how long a cache's resource version may be ahead of the API server's. After
+	// that, etcd has probably been restored from a backup. The revision of kine (k3s's substitute
+	// for etcd) can also step back behind a load balancer, but only for a second.
 	behindLimit = 10 * time.Second
 	// gatePoll is how often a closed Gate looks at the caches.
 	gatePoll = 50 * time.Millisecond
@@ -31,9 +29,9 @@ const unusedName = "csi-provisioner-version-check"
 // consistent read. The name lets etcd look up one key, whereas a limit alone makes it count them all.
 var versionQuery = metav1.ListOptions{FieldSelector: "metadata.name=" + unusedName, Limit: 1}
 
-// currentVersion returns the API server's current resource version. seen is a version that the
-// cache had before the call. If that is higher, the cache is ahead, and currentVersion waits for
-// the API server to reach it. After behindLimit, it calls onAhead and returns an error.
+// currentVersion returns the API server's current resource version. seen is one that the cache had
+// before the call. Versions only grow, so if seen is higher, the cache is ahead, and currentVersion
+// waits for the API server. After behindLimit, it calls onAhead and returns an error.
 func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error) {
 	var behindSince time.Time
 	for {
@@ -64,7 +62,6 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 			c.onAhead(err)
 			return "", err
 		}
-
 		select {
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
@@ -83,8 +80,7 @@ func (c *Cache) distrust() {
 	}
 }
 
-// checkNotAhead returns an error unless the API server has reached the version from which a list or
-// watch would continue.
+// checkNotAhead returns an error unless the API server has reached the version of a list or watch.
 func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
 	if c.onAhead == nil || version == "" || version == anyVersion {
 		return nil

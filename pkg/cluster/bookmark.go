@@ -11,9 +11,6 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// This file helps a new leader find out sooner that a cache has all the writes of its predecessor.
-// The target is the resource version that the API server had when Informers.CatchUp asked for it.
-
 const (
 	// bookmarkWatchSeconds is the timeout of a watch whose purpose is to get a bookmark. The API
 	// server sends one about two seconds before a watch times out, and otherwise once a minute.
@@ -24,9 +21,10 @@ const (
 	ownBookmarkLimit = 2 * time.Minute
 )
 
-// catchUpByBookmark opens a second watch to find the last change to the cache's resource before
-// target. The cache then counts as caught up once it has that change. This helps because writes to any
-// resource raise the target, so a complete cache may not reach it until its own watch gets a bookmark.
+// catchUpByBookmark helps a new leader find out sooner that a cache has its predecessor's writes.
+// target is the resource version that the API server had at Informers.CatchUp. Writes to any
+// resource raise it, so a complete cache may not reach it until its watch gets a bookmark. A second
+// watch therefore finds the last change to the cache's resource, and having that change is enough.
 func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 	// A watch without a specific version would start from the present, and so hide deletions.
 	stored := c.GetIndexer().LastStoreSyncResourceVersion()
@@ -59,8 +57,8 @@ func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange str
 	return err
 }
 
-// lastChangeBetween returns the version of the last change between from and target, or from if there
-// was none. Its watch bypasses the cache's filter, which would turn some changes into bookmarks.
+// lastChangeBetween returns the version at which a cache that starts at from has all changes up to
+// target. Its watch bypasses the cache's filter, which would turn some changes into bookmarks.
 func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bookmarkWatchLimit)
 	defer cancel()

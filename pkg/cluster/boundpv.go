@@ -26,8 +26,7 @@ type boundPV struct {
 	// bound is the status.lastPhaseTransitionTime of the PersistentVolume.
 	bound metav1.Time
 
-	// path is the path of the volume's directory on a file server, if it has one. With it, the index
-	// by path doesn't have to decode the template.
+	// path is the volume's directory on a file server, if any. It saves the index from decoding template.
 	path string
 
 	// template is the rest of the PersistentVolume, in protobuf. Equal templates are stored once,

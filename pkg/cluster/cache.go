@@ -48,8 +48,7 @@ type CacheConfig struct {
 	FromWatchCache bool
 }
 
-// Cache is a shared informer that also records the last error of its watch. It is safe for
-// concurrent use.
+// Cache is a shared informer that records the last error of its watch. It is safe for concurrent use.
 type Cache struct {
 	cache.SharedIndexInformer
 	name  string
@@ -71,8 +70,7 @@ type Cache struct {
 	fromWatchCache bool
 	// startsFromWatchCache is fromWatchCache for the first list only.
 	startsFromWatchCache bool
-	// reader, if set, trims the objects of a list as they arrive. It is for resources that grow with
-	// the number of volumes.
+	// reader, if set, trims a list as it arrives. It is for resources that grow with the volumes.
 	reader *listReader
 
 	// startsWithPlainList is true until tryPlainList has tried an ordinary LIST in place of a
@@ -158,8 +156,7 @@ func newTypedCache[L runtime.Object](client interface {
 	return NewCache(cfg)
 }
 
-// RunWithContext watches until ctx ends, and returns soon after. The informer's goroutines may run
-// longer; see loop.RunUntil.
+// RunWithContext watches until ctx ends, and returns soon after. See loop.RunUntil for what may linger.
 func (c *Cache) RunWithContext(ctx context.Context) {
 	c.running.Store(&ctx)
 	loop.RunUntil(ctx, c.SharedIndexInformer.RunWithContext)
@@ -172,7 +169,7 @@ func dropManagedFields(obj any) (any, error) {
 	return obj, nil
 }
 
-// watchFailed stores the error for LastError and logs it. Repeated failures are logged only at V(4).
+// watchFailed stores the error for LastError, and logs it without flooding the log.
 func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) {
 	if errors.Is(err, io.EOF) || apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
 		return // These are normal ways for a watch to end.
@@ -225,8 +222,7 @@ func (c *Cache) forbidden() bool {
 // tried reports whether the cache is in sync or could not be read.
 func (c *Cache) tried() bool { return c.HasSynced() || c.LastError() != nil }
 
-// LastError returns the last error of the watch, or nil if it has never failed. A later success
-// doesn't reset it.
+// LastError returns the last error of the watch, if any. A later success doesn't reset it.
 func (c *Cache) LastError() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -275,7 +271,7 @@ func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
 
 // AddEventHandler differs from the informer's method in two ways. If an object was deleted and
 // recreated while the watch was interrupted, the handler gets a deletion and an addition instead of
-// an update. In addition, panics in the handler are recovered; see loop.Guard.
+// an update. Also, panics in the handler are recovered; see loop.Guard.
 func (c *Cache) AddEventHandler(handler cache.ResourceEventHandler) (cache.ResourceEventHandlerRegistration, error) {
 	return c.SharedIndexInformer.AddEventHandler(&eventHandler{c, handler})
 }

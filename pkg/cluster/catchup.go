@@ -12,10 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// This file tells a new leader when its caches have caught up, which means that they contain all
-// writes of the previous leader. HasSynced doesn't prove that, because a standby's watch may lag.
-
-// Resource names a cache of Informers for CaughtUp.
+// Resource names a cache for CaughtUp, which tells a new leader whether that cache has all the
+// writes of the previous one. HasSynced doesn't prove that.
 type Resource int
 
 // These are the resources that Informers.CaughtUp accepts.
@@ -57,8 +55,7 @@ func (i *Informers) StartFromWatchCache() {
 	i.claims.consistentUnless = i.classes.cannotStream
 }
 
-// mayBeOld reports whether a cache that has synced may still lack changes from before this process
-// began to work.
+// mayBeOld reports whether a synced cache may lack changes from before this process began to work.
 func (i *Informers) mayBeOld(c *Cache) bool { return !i.noStandby || c.listedAny.Load() }
 
 // readVersion is CatchUp for one cache.

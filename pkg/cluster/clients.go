@@ -32,8 +32,8 @@ type ClientConfig struct {
 	// Capacity limits the Capacity client (--kube-api-capacity-qps and --kube-api-capacity-burst). It
 	// defaults to FleetLimits.Capacity.
 	Capacity Limits
-	// Events limits the Events client. It defaults to Provisioning, but to at least 20 QPS with a
-	// burst of 100.
+	// Events limits the Events client. It defaults to Provisioning, raised if necessary to a rate
+	// of 20 QPS and a burst of 100.
 	Events Limits
 	// OperationsConnection gives the Operations client its own connection. In a burst, the writes of
 	// Leases and PersistentVolumes together exceed the HTTP/2 streams of one connection, and each
@@ -41,8 +41,7 @@ type ClientConfig struct {
 	OperationsConnection bool
 }
 
-// Clients has a client for each purpose, each with its own rate limiter. They are safe for
-// concurrent use.
+// Clients has a client for each purpose, with its own rate limiter. They are safe for concurrent use.
 type Clients struct {
 	// Core reads built-in resources, and writes claims and PersistentVolumes.
 	Core kubernetes.Interface
@@ -51,7 +50,7 @@ type Clients struct {
 	// Lease is for leader election. It has no rate limit, and the other clients pause while its
 	// updates are held up.
 	Lease kubernetes.Interface
-	// Operations is for the Leases that record CreateVolume calls, so that a crash can't leak a volume.
+	// Operations is for the Leases that record CreateVolume calls for recovery after a crash.
 	Operations kubernetes.Interface
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
@@ -61,8 +60,8 @@ type Clients struct {
 	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
 	// and backs off after errors.
 	Caches kubernetes.Interface
-	// Background is for requests that must not delay provisioning: finalizers of existing PersistentVolumes,
-	// the cleanup after lost nodes, and access reviews. Its limits are backgroundLimits.
+	// Background is for requests that must not delay provisioning: finalizers of existing PVs, the
+	// cleanup after lost nodes, and access reviews. Its limits are backgroundLimits.
 	Background kubernetes.Interface
 	// Capacity is for CSIStorageCapacity objects.
 	Capacity kubernetes.Interface
@@ -87,8 +86,7 @@ var backgroundLimits = Limits{QPS: 5, Burst: 10}
 // snapshotPollLimits are fixed too.
 var snapshotPollLimits = Limits{QPS: 10, Burst: 10}
 
-// deletionLimits allows two reads, of a PersistentVolume and its claim, for each write of the core
-// client.
+// deletionLimits allows two reads, of a PV and its claim, for each write of the core client.
 func deletionLimits(core Limits) Limits {
 	return Limits{QPS: 2 * core.QPS, Burst: 2 * core.Burst}
 }
@@ -108,8 +106,8 @@ func operationLimits(core Limits) Limits {
 
 const contentTypeProtobuf = "application/vnd.kubernetes.protobuf"
 
-// NewClients returns the clients. It sends no request and doesn't change cfg. Its error names every
-// invalid limit.
+// NewClients returns the clients. It sends no request and doesn't change cfg. If any limits are
+// invalid, the error names all of them.
 func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	if cfg == nil {
 		return nil, errors.New("no rest.Config")
@@ -174,8 +172,7 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 	return c, nil
 }
 
-// addJSONClients sets the clients that use JSON. They are for metadata, and for custom resources,
-// which the API server doesn't serve as protobuf.
+// addJSONClients sets the clients for metadata, and for custom resources, which are served only as JSON.
 func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.Client) (err error) {
 	json := func() *rest.Config {
 		return limited(cfg, limits, runtime.ContentTypeJSON)
@@ -273,8 +270,7 @@ func (c ClientConfig) withDefaults() ClientConfig {
 	return c
 }
 
-// limited returns a copy of cfg that has the content type, and a single rate limiter for all API
-// groups of a clientset.
+// limited returns a copy of cfg with the content type, and one rate limiter for a whole clientset.
 func limited(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
 	c := rest.CopyConfig(cfg)
 	c.QPS = limits.QPS

@@ -18,7 +18,7 @@ import (
 
 // Address locates the API server. The zero value means the in-cluster configuration.
 type Address struct {
-	// Kubeconfigs are the paths of kubeconfig files, in order of precedence. They are merged as in kubectl.
+	// Kubeconfigs are the paths of kubeconfigs in order of precedence. They are merged as in kubectl.
 	Kubeconfigs []string
 	// Master is the URL of the server (--master). It overrides the one in the kubeconfig.
 	Master string
@@ -75,8 +75,7 @@ func Namespace(ctx context.Context, from Address) (string, error) {
 	return namespace, nil
 }
 
-// kubeconfig returns the kubeconfig with the overrides of a, and its path or list of paths. The
-// path is empty if there is no kubeconfig.
+// kubeconfig returns the kubeconfig with the overrides of a, and its paths, or "" if there is none.
 func (a Address) kubeconfig(ctx context.Context) (clientcmd.ClientConfig, string) {
 	rules := &clientcmd.ClientConfigLoadingRules{
 		Precedence:       a.Kubeconfigs,

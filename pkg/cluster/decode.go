@@ -19,8 +19,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// client is a clientset that reports each watch event to package readbatch, which saves CPU time by
-// batching reads during a burst of events. It does so by decoding its most used API groups with codecs.
+// client is a clientset that reports the watch events of its most used API groups to package
+// readbatch, which saves CPU time by batching reads during a burst of events.
 type client struct {
 	kubernetes.Interface
 	core         coreclient.CoreV1Interface
@@ -48,14 +48,13 @@ func newClient(config *rest.Config, transport *http.Client, serializer codecs) (
 		err = errors.Join(err, groupErr)
 		return made
 	}
-
 	c.core = coreclient.New(group("/api", corev1.SchemeGroupVersion))
 	c.storage = storageclient.New(group("/apis", storagev1.SchemeGroupVersion))
 	c.coordination = coordinationclient.New(group("/apis", coordinationv1.SchemeGroupVersion))
 	return c, err
 }
 
-// codecs wraps the codecs of client-go, and also reports the object of each watch event.
+// codecs wraps the codecs of client-go, and reports the object of each watch event in protobuf.
 type codecs struct {
 	runtime.NegotiatedSerializer
 	// mediaTypes is built in advance, because it is read for each request.

@@ -34,7 +34,7 @@ func resourceOf(
 	}
 
 	i := slices.IndexFunc(list.APIResources, func(r metav1.APIResource) bool {
-		// A subresource, such as persistentvolumeclaims/status, has the kind of the object that it returns.
+		// A subresource, such as persistentvolumeclaims/status, has the kind of what it returns.
 		return r.Kind == kind && !strings.Contains(r.Name, "/")
 	})
 	if i < 0 {

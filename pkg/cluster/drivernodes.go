@@ -36,7 +36,6 @@ func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, e
 	hasDriver := func(node *storagev1.CSINode) bool {
 		return slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
 	}
-
 	c, err := newTypedCache(client.StorageV1().CSINodes(), CacheConfig{
 		Name:           "csinodes.storage.k8s.io",
 		Example:        &storagev1.CSINode{},

@@ -11,17 +11,15 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// This file lets a sidecar that runs on every node cache only the PVs and PVCs that its node needs.
-// The API server can't select those, so the lists and watches of an informer are filtered here.
-
 // evictedUID marks the event that takes an object out of the cache although it still exists.
 // eventHandler passes it to no handler, so none can take it for a deletion. The API server chooses
 // all UIDs, so no real object has this one.
 const evictedUID types.UID = "evicted-from-cache"
 
-// filter stands between the API server and an informer, and drops the objects that aren't needed as
-// they are decoded. Handlers still get every real deletion, and the change after which an object is
-// no longer needed. An object that is needed again comes to them as an addition.
+// filter lets a sidecar that runs on every node cache only the PVs and PVCs that its node needs.
+// The API server can't select those, so filter drops the others as they are decoded. Handlers still
+// get every real deletion, and the change after which an object is no longer needed. An object that
+// is needed again comes to them as an addition.
 //
 // It needs no lock, because the reflector has only one list or watch at a time, and stopping a
 // watch waits for its goroutine. A nil filter drops nothing.

@@ -54,8 +54,7 @@ func PVResource() schema.GroupResource { return corev1.Resource("persistentvolum
 // NewPVFinalizers returns a PVFinalizers. access must have been created for PVResource.
 func NewPVFinalizers(access *Access) *PVFinalizers { return &PVFinalizers{access: access} }
 
-// Run asks once a minute whether refused verbs have been granted, and calls reviewed after each
-// round. It returns when ctx ends.
+// Run reviews the refused verbs once a minute until ctx ends, and calls reviewed after each round.
 func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 	_ = wait.PollUntilContextCancel(ctx, accessInterval, false, func(ctx context.Context) (bool, error) {
 		f.access.AskAgain(ctx)
@@ -65,8 +64,7 @@ func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 	})
 }
 
-// Ask finds out with SelfSubjectAccessReviews whether finalizers can be changed. Each review has a
-// timeout of five seconds.
+// Ask asks the API server whether finalizers can be changed. Each access review may take five seconds.
 func (f *PVFinalizers) Ask(ctx context.Context) {
 	f.access.Ask(ctx, verbPatch)
 	f.askForUpdate(ctx)
@@ -92,8 +90,7 @@ func (f *PVFinalizers) Refusal() error {
 	return refused
 }
 
-// Write applies p. It returns ErrNotGranted if the required verbs are refused, and otherwise the
-// same errors as PatchPVFinalizer.
+// Write applies p like PatchPVFinalizer. It returns ErrNotGranted if the required verbs are refused.
 func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) error {
 	if f.access.Refusal(verbPatch) == nil {
 		err := PatchPVFinalizer(ctx, client, p)
@@ -241,7 +238,6 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 		}
 		return err
 	})
-
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
@@ -275,8 +271,7 @@ func (p FinalizerPatch) body() ([]byte, error) {
 	return body, nil
 }
 
-// AddFinalizer appends finalizer if it is missing, and reports whether it was. It doesn't change
-// its argument.
+// AddFinalizer appends finalizer if it is missing, and reports whether it was. The input isn't changed.
 func AddFinalizer(finalizers []string, finalizer string) ([]string, bool) {
 	if slices.Contains(finalizers, finalizer) {
 		return finalizers, false

@@ -49,8 +49,7 @@ type InformersConfig struct {
 	NoStandby bool
 	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
-	// Gateway, if set, is used to watch ReferenceGrants, for the feature gate
-	// CrossNamespaceVolumeDataSource.
+	// Gateway, if set, watches ReferenceGrants for the feature gate CrossNamespaceVolumeDataSource.
 	Gateway gatewayclient.GatewayV1beta1Interface
 	// Resync is the resync period of claims and PersistentVolumes. It defaults to 15 minutes.
 	Resync time.Duration
@@ -246,8 +245,8 @@ func (i *Informers) reportGrants(ctx context.Context) {
 	}
 }
 
-// syncConditions are the caches that must be in sync before the controllers start. It is safe for
-// concurrent use.
+// syncConditions holds the caches that must be in sync before the controllers start. Its methods
+// are safe for concurrent use.
 type syncConditions struct {
 	mu   sync.Mutex
 	list []syncCondition

@@ -40,7 +40,6 @@ func (i *interner[K, V]) get(key K, create func() V) V {
 	if size > maxInternedKey {
 		return value
 	}
-
 	if len(i.values) >= maxInterned || i.keyBytes+size > maxInternedBytes {
 		clear(i.values)
 		i.keyBytes = 0

@@ -24,7 +24,6 @@ func (l *listReader) decodeItem(data []byte) (protobufObject, error) {
 		}
 	}
 
-	// The managedFields may be needed, so decode the whole object.
 	item := l.newItem()
 	return item, item.Unmarshal(data)
 }
@@ -33,8 +32,7 @@ func (l *listReader) newItem() protobufObject {
 	return l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // A copy has the same type.
 }
 
-// unmarshalWithoutManagedFields decodes one field at a time. That works because Unmarshal adds to
-// what is already there.
+// unmarshalWithoutManagedFields decodes one field at a time, which works because Unmarshal merges.
 func unmarshalWithoutManagedFields(data []byte, into protobufObject) error {
 	meta := into.GetObjectMeta().(*metav1.ObjectMeta) //nolint:forcetypeassert // Built-in resources embed this type.
 	return splitFields(data, func(number protowire.Number, field []byte) error {

@@ -19,12 +19,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file has the list and watch functions that client-go's reflector calls to fill a Cache.
-
 // anyVersion is the resource version that accepts whatever the API server's watch cache has.
 const anyVersion = "0"
 
-// listAll is the reflector's function to fill the cache without a streaming list.
+// listAll is the function that client-go's reflector calls to fill the cache without a streaming list.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 	if list := c.firstList; list != nil {
 		c.firstList = nil
@@ -117,8 +115,7 @@ func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) erro
 	return err
 }
 
-// trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector
-// to transform.
+// trimmedItem carries a trimmed object, which need not be a runtime.Object, through the reflector.
 type trimmedItem struct{ stored any }
 
 // GetObjectKind implements runtime.Object.

@@ -37,8 +37,8 @@ type OwnerConfig struct {
 const (
 	// ownerTimeout bounds the retries of Owner.
 	ownerTimeout = time.Minute
-	// ownerRefusals is how often a read is retried after a 401 or 403, which takes about three seconds.
-	// An API server that is starting refuses everything, and a RoleBinding may be younger than the pod.
+	// ownerRefusals limits the retries of a read after a 401 or 403, to about three seconds. An API
+	// server that is starting refuses everything, and a RoleBinding may be younger than the pod.
 	ownerRefusals = 4
 )
 

@@ -10,9 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// This file has the cache queries for rebinding, which gives a recreated claim the PersistentVolume
-// of an earlier claim with the same name. They cover the claims of all drivers, because a claim
-// names no provisioner while it waits for its first pod or for its StorageClass.
+// These queries find the claims that aren't Bound, mostly for rebinding, which gives a recreated
+// claim the PersistentVolume of an earlier claim with the same name. They cover the claims of all
+// drivers, because a claim names no provisioner while it waits for its first pod or its StorageClass.
 
 // isBound reports whether an object of the claim cache is Bound.
 func isBound(obj any) bool {
@@ -29,8 +29,7 @@ func (i *Informers) OnWaitingClaim(handler Handler[*corev1.PersistentVolumeClaim
 	return register(i.claims, asClaim, isBound, handler)
 }
 
-// WaitingClaimsOf returns the claims of a StorageClass that are not Bound, in no order. It iterates
-// over all claims.
+// WaitingClaimsOf scans all claims, and returns those of a StorageClass that aren't Bound, in no order.
 func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
 	for _, obj := range slices.DeleteFunc(i.claims.GetIndexer().List(), isBound) {

@@ -10,22 +10,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
 )
 
-// This file has HTTP middleware that lets urgent requests to the API server go first. Renewals of
-// the leader's Lease come before all others, and the writes for new volumes come before events.
-
 const (
-	// slowRenewal is the time after which a renewal is assumed to be queued in the API server.
+	// slowRenewal is when a renewal of the leader's Lease is assumed to be queued in the API server.
 	slowRenewal = 2 * time.Second
-	// fewOthers is the most concurrent requests that are still too few to explain a slow renewal. If
-	// all renewals were slow anyway, a pause for each would leave little time for claims.
+	// Up to fewOthers concurrent requests can't be why a renewal is slow. If all renewals were slow
+	// anyway, a pause for each would leave little time for claims.
 	fewOthers = 8
-	// maxRenewalPause limits the pause. With the default flags, it gives the attempt after a slow
-	// renewal two seconds. If that fails too, other requests were not the cause.
+	// maxRenewalPause limits how long other requests wait. With the default flags, the attempt
+	// after a slow renewal gets two seconds. If that fails too, other requests were not the cause.
 	maxRenewalPause = 6 * time.Second
 )
 
-// renewalPriority pauses all other requests while the renewal of the leader's Lease is refused with
-// 429, or is slow while many of them are running.
+// renewalPriority is HTTP middleware that pauses all other requests to the API server while the
+// renewal of the leader's Lease is refused with 429, or is slow while many of them are running.
 //
 // API Priority and Fairness treats the requests of a service account as one flow. If that has few
 // seats, the workers would occupy all of them during a burst, and the process would lose its Lease.
@@ -111,8 +108,7 @@ func (p *renewalPriority) reset() {
 const (
 	// burstRequests is how many concurrent writes for claims start a burst, during which events wait.
 	burstRequests = 4
-	// claimsHeadStart is how long events are held back at the start of a burst. It is enough for a few
-	// hundred claims.
+	// claimsHeadStart is how long events wait at the start of a burst. It covers a few hundred claims.
 	claimsHeadStart = 2 * time.Second
 	// maxEventYield is how long each event waits after that. The writers of events then send about as
 	// many as the default rate limit allows.
@@ -124,9 +120,8 @@ const (
 	maxSlowEventYield = 10 * time.Second
 )
 
-// claimPriority speeds up provisioning during a burst of new claims. It suspends the batching of
-// responses, and it delays events. Those are half of the writes for a new volume, and the API
-// server would work on them while claims wait.
+// claimPriority speeds up a burst of new claims. It suspends the batching of responses, and delays
+// events, which are half of the writes for a new volume and would occupy the API server meanwhile.
 type claimPriority struct {
 	batcher *readbatch.Batcher
 
@@ -172,7 +167,7 @@ func (p *claimPriority) end(sent time.Time) {
 	}
 }
 
-// yield sends an event. During a burst, it first waits for the end of that, but only for a limited time.
+// yield sends an event. During a burst, it first waits a limited time for the burst to end.
 func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
 	calm := p.calm

@@ -7,9 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// IndexPVsByClaim indexes the selected PersistentVolumes of this driver by the UID in their
-// claimRef, so that PVOfClaim can find them. Select only a few, because each costs memory. It must
-// be called at most once, before Run.
+// IndexPVsByClaim lets PVOfClaim find the selected PersistentVolumes of this driver by the UID in
+// their claimRef. Select only a few, because each costs memory. Call it at most once, before Run.
 func (i *Informers) IndexPVsByClaim(selected func(pv *corev1.PersistentVolume) bool) error {
 	x := index{"claimUID", func(obj any) string {
 		if pv := asOwnPV(obj); pv != nil && pv.Spec.ClaimRef != nil && selected(pv) {
@@ -24,8 +23,7 @@ func (i *Informers) IndexPVsByClaim(selected func(pv *corev1.PersistentVolume) b
 	return nil
 }
 
-// PVOfClaim returns a PersistentVolume that IndexPVsByClaim has selected and that refers to the
-// claim, or nil if there is none.
+// PVOfClaim returns a selected PersistentVolume that refers to the claim, or nil if there is none.
 func (i *Informers) PVOfClaim(claim types.UID) *corev1.PersistentVolume {
 	if i.pvsByClaimUID == nil {
 		return nil

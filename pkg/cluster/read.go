@@ -13,13 +13,10 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 )
 
-// This file is how controllers read the informer caches and subscribe to their changes. The caches
-// store many objects in compact forms, which are converted back to API objects here.
-
-// Claim returns a claim, or nil if the cache doesn't have it. A claim that is Bound or belongs to another
-// driver is incomplete. It has its name, UID, deletion timestamp, provisioner and class annotations, this
-// program's finalizers, class, size, volume mode, data sources, volume name and phase. If it isn't Bound,
-// it also has the few fields that decide whether it gets an earlier claim's volume.
+// Claim returns a PVC from the informer cache, or nil. To save memory, one that is Bound or belongs
+// to another driver has only its name, UID, deletion timestamp, provisioner and class annotations,
+// this program's finalizers, class, size, volume mode, data sources, volume name and phase. If it
+// isn't Bound, it also has the few fields that decide whether it gets an earlier claim's volume.
 func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim {
 	return asClaim(get(i.claims, namespace+"/"+name))
 }
@@ -50,8 +47,7 @@ func (i *Informers) indexedClaims(x index, value string) []*corev1.PersistentVol
 	return claims
 }
 
-// UnboundClaims returns this driver's claims that have no volume, oldest first. It iterates over
-// all claims.
+// UnboundClaims scans all claims, and returns this driver's that have no volume, oldest first.
 func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
 	for _, obj := range i.claims.GetIndexer().List() {
@@ -83,9 +79,8 @@ func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	return pvs
 }
 
-// PVsByPath returns the PersistentVolumes whose directory has this path, on any file server,
-// including hand-written ones with an nfs source. They aren't sorted, because all volumes of a
-// class may have the same directory.
+// PVsByPath returns the PersistentVolumes whose directory has this path on any file server, including
+// hand-written NFS ones. They aren't sorted, because all volumes of a class may share a directory.
 func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
 	return find(i.pvs, pvsByPath, path, asPV)
 }
@@ -95,7 +90,7 @@ func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
 	return find(i.pvs, releasedPVsByPath, path, asPV)
 }
 
-// FindPVs returns this driver's PersistentVolumes that match, in no order. It iterates over all of them.
+// FindPVs scans all PersistentVolumes, and returns those of this driver that match, in no order.
 func (i *Informers) FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
 	for _, obj := range i.pvs.GetIndexer().List() {
@@ -134,8 +129,7 @@ func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 	return find(i.attachments, attachmentsByVolume, pvName, asAttachment)
 }
 
-// Grants returns the ReferenceGrants of a namespace in no order, or an error if they aren't watched
-// or haven't synced.
+// Grants returns a namespace's ReferenceGrants in no order. It fails unless they are watched and synced.
 func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 	switch {
 	case i.grants == nil:
@@ -158,7 +152,7 @@ func get(c *Cache, key string) any {
 
 // Handler handles additions (old is nil), deletions (new is nil), and updates and resyncs (neither
 // is nil). It must not block or change the objects. Calls of one handler don't overlap.
-type Handler[T any] func(old, new T) //nolint:predeclared
+type Handler[T any] func(old, new T) //nolint:predeclared // The names are client-go's.
 
 // OnClaim registers a handler for claims. It skips the claims of other drivers that ClaimByUID finds
 // neither before nor after a change. synced reports whether the handler has seen the initial list.
@@ -171,18 +165,17 @@ func (i *Informers) OnClaimChange(handler Handler[*corev1.PersistentVolumeClaim]
 	return addHandler(i.claims, withoutInitialList{handlerFuncs(asClaim, irrelevant, handler)})
 }
 
-// OnPV registers a handler for PersistentVolumes. It skips those that belong to another driver both
-// before and after a change.
+// OnPV is like OnClaim for PersistentVolumes. It skips those that are and were another driver's.
 func (i *Informers) OnPV(handler Handler[*corev1.PersistentVolume]) (synced func() bool, err error) {
 	return register(i.pvs, asPV, isForeignPV, handler)
 }
 
-// OnClass registers a handler for StorageClasses.
+// OnClass is like OnClaim for StorageClasses.
 func (i *Informers) OnClass(handler Handler[*storagev1.StorageClass]) (synced func() bool, err error) {
 	return register(i.classes, as[*storagev1.StorageClass], nil, handler)
 }
 
-// OnAttachment registers a handler for VolumeAttachments. If they aren't watched, it is never called.
+// OnAttachment is like OnClaim for VolumeAttachments. If they aren't watched, handler is never called.
 func (i *Informers) OnAttachment(handler Handler[*storagev1.VolumeAttachment]) (synced func() bool, err error) {
 	if i.attachments == nil {
 		return func() bool { return true }, nil

@@ -163,7 +163,6 @@ func (k claimShapeKey) shape(request resource.Quantity) *claimShape {
 			shape.annotations[annotation] = value
 		}
 	}
-
 	if k.class != absent {
 		shape.class = &k.class
 	}
@@ -240,8 +239,7 @@ func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
 	}
 }
 
-// shortEntries returns the entries of m that have these keys, with their values shortened. It
-// returns nil if there are none.
+// shortEntries returns the entries of m with these keys and shortened values, or nil if there are none.
 func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
 	for _, key := range keys {
 		if value, ok := m[key]; ok {

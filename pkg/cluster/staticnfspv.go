@@ -7,9 +7,8 @@ import (
 )
 
 // staticNFSPV is the compact form in which the cache stores a hand-written PersistentVolume with an
-// nfs source. Such a PV belongs to no CSI driver, but it may mount the directory of one of this
-// driver's volumes, so the checks before DeleteVolume need to know where it points. It is a separate
-// type so that foreignPV, the form of all other PVs that aren't this driver's, stays small.
+// nfs source. It may mount the directory of one of this driver's volumes, so the checks before
+// DeleteVolume need its path. The type is separate so that other drivers' PVs (foreignPV) stay small.
 type staticNFSPV struct {
 	foreignPV
 	server string

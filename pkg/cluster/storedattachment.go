@@ -44,8 +44,7 @@ func (s *shortAttachment) GetObjectMeta() metav1.Object {
 	return &metav1.ObjectMeta{Name: s.name, UID: types.UID(s.uid), ResourceVersion: s.resourceVersion}
 }
 
-// asAttachment converts an entry of the cache back to a VolumeAttachment. It returns nil for
-// anything else.
+// asAttachment converts an entry of the cache to a VolumeAttachment. It returns nil for anything else.
 func asAttachment(obj any) *storagev1.VolumeAttachment {
 	s, ok := obj.(*shortAttachment)
 	if !ok {

@@ -12,8 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. A claim
-// that this driver may still have to work on stays almost complete. Any other becomes a shortClaim.
+// claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. One of
+// this driver stays almost complete until it is provisioned. Any other becomes a shortClaim.
 func (t *trimmer) claim(obj any) (any, error) {
 	claim, ok := obj.(*corev1.PersistentVolumeClaim)
 	if !ok {
@@ -44,8 +44,8 @@ func ignoresManagedFields(obj any) bool {
 	return !isClaim || provisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
 }
 
-// provisioned reports whether a claim is Bound and needs no more work. A pre-release of this program
-// put a provisioning-in-progress annotation and finalizer on claims, and those must still be removed.
+// provisioned reports whether a claim is Bound, and has neither the provisioning-in-progress
+// annotation nor that finalizer. A pre-release of this program set those, and they must be removed.
 func provisioned(claim *corev1.PersistentVolumeClaim) bool {
 	_, marked := claim.Annotations[wellknown.AnnProvisioningInProgress]
 	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !marked &&

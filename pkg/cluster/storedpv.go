@@ -14,9 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// pv is the informer transform that shrinks a PersistentVolume before it is cached. A volume of
-// this driver keeps what its deletion needs, and is packed into a boundPV while it is Bound and not
-// being deleted. The volumes of other drivers keep very little.
+// pv is the informer transform that shrinks a PersistentVolume before it is cached. A volume of this
+// driver keeps what its deletion needs, usually as a boundPV. Those of other drivers keep very little.
 func (t *trimmer) pv(obj any) (any, error) {
 	pv, ok := obj.(*corev1.PersistentVolume)
 	if !ok {

@@ -11,9 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// trimmer has the informer transforms that shrink objects before they are cached. Objects that a
-// controller may have to work on keep their API type. All others get a compact form, because a
-// cluster may have tens of thousands:
+// trimmer has the informer transforms that shrink objects. Those that a controller may have to work on
+// keep their API type. All others get a compact form, because a cluster may have tens of thousands:
 //
 //	PersistentVolumeClaim  shortClaim                       read with asClaim
 //	PersistentVolume       boundPV, foreignPV, staticNFSPV  read with asPV
@@ -28,7 +27,6 @@ type trimmer struct {
 	lastApplied bool
 	handle      func(*corev1.PersistentVolume) string
 
-	// The interners let cached objects share equal values.
 	strings *interner[string, string]
 	shapes  *interner[claimShapeKey, *claimShape]
 	maps    *interner[string, map[string]string]
@@ -58,10 +56,9 @@ func (t *trimmer) shared(s string) string {
 // ours reports whether name is that of the driver, or of the in-tree plugin that it replaces.
 func (t *trimmer) ours(name string) bool { return name != "" && (name == t.driver || name == t.inTree) }
 
-// dropLastApplied removes kubectl's last-applied-configuration annotation. It looks first, because
-// even deleting a missing key is a write, and readers may already be using the map.
+// dropLastApplied removes kubectl's last-applied-configuration annotation. A second call doesn't write.
 func dropLastApplied(annotations map[string]string) {
-	if _, found := annotations[wellknown.AnnLastApplied]; found { //nolint:staticcheck // Any delete is a write.
+	if _, found := annotations[wellknown.AnnLastApplied]; found { //nolint:staticcheck // Deleting a missing key is a write.
 		delete(annotations, wellknown.AnnLastApplied)
 	}
 }

@@ -71,7 +71,6 @@ func update[T metav1.Object](
 		}
 		return err
 	})
-
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}

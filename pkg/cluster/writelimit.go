@@ -6,16 +6,14 @@ import (
 	"sync"
 )
 
-// maxWrites is the highest number of concurrent writes of one client. Clients share an HTTP/2
-// connection, on which the API server accepts 100 concurrent requests. Beyond that, the transport
-// opens more connections, and each TLS handshake costs more than the request. The remaining streams
-// are for reads, watches and events.
+// maxWrites limits the concurrent writes of one client, and leaves room for reads, watches and events.
+// Clients share an HTTP/2 connection, on which the API server accepts 100 concurrent requests. Beyond
+// that, the transport opens more connections, and each TLS handshake costs more than the request.
 const maxWrites = 64
 
-// writeLimiter limits the number of concurrent writes to maxWrites, and to fewer while the API
-// server responds with 429, as API Priority and Fairness does. A 429 halves the limit, and each
-// full round of accepted writes adds one. client-go retries the refused writes. Reads and watches
-// aren't limited. It is safe for concurrent use.
+// writeLimiter limits concurrent writes to maxWrites, and to fewer while API Priority and Fairness
+// responds with 429. A 429 halves the limit, and each full round of accepted writes adds one. client-go
+// retries the refused writes. Reads and watches aren't limited. It is safe for concurrent use.
 type writeLimiter struct {
 	next http.RoundTripper
 	// tokens has a token for each write that may start.

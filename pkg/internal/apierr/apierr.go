@@ -12,17 +12,15 @@ import (
 // sidecar's pod. That is normal with a hosted control plane, where the pod runs in another cluster.
 var ErrNoPodNamespace = errors.New("the cluster lacks the pod's namespace")
 
-// Answered reports whether err is a response, with any status. Without one, it is unknown whether a
-// write has arrived.
+// Answered reports whether err is a response, with any status. If not, a write's effect is unknown.
 func Answered(err error) bool {
 	_, answered := code(err)
 	return answered
 }
 
 // Refused reports whether the request had no effect, and would be refused again until somebody changes
-// something, such as permissions, a quota, admission rules, the request itself, or a missing object or
-// namespace. Callers give up on a refused request, even on some that are safeguards, so errors that
-// may go away by themselves don't count:
+// permissions, a quota, admission rules or the request, or creates a missing object or namespace.
+// Callers then give up, at times on a safeguard, so errors that may go away by themselves don't count:
 //
 //   - 401: the client reads the token again after the kubelet has rotated it.
 //   - 409: another write came first. The next attempt starts from that one.
@@ -43,8 +41,7 @@ func Denied(err error) bool {
 	return code == http.StatusUnauthorized || code == http.StatusForbidden
 }
 
-// OverQuota reports whether a ResourceQuota forbids the request. Only the message distinguishes
-// that from other causes of a 403.
+// OverQuota reports whether a ResourceQuota forbids the request. Only the message of the 403 shows that.
 func OverQuota(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
 }

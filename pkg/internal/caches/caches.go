@@ -21,8 +21,8 @@ import (
 type Caches struct {
 	// Informers watch claims, PersistentVolumes, StorageClasses and whatever else the driver needs.
 	Informers *cluster.Informers
-	// Topology has the topology of the driver's nodes, or with --node-deployment that of this node
-	// alone. Otherwise, it is nil unless the driver has a topology or capacity is published.
+	// Topology has the topology of the driver's nodes. With --node-deployment, it has only this
+	// node. Without that flag, it is nil unless the driver has a topology or capacity is published.
 	Topology *segments.Index
 	// Reader gathers the objects that the controllers decide on, from these caches and the API server.
 	Reader *lookup.Reader
@@ -121,8 +121,7 @@ func newCaches(
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
 }
 
-// newInformers returns informers, and the view that a lookup.Reader has of them. A nil scope means
-// the whole cluster.
+// newInformers returns informers, and a lookup.Reader's view of them. A nil scope is the whole cluster.
 func newInformers(cfg cluster.InformersConfig, scope *nodecache.Scope) (*cluster.Informers, lookup.Cache, error) {
 	if scope == nil {
 		informers, err := cluster.NewInformers(cfg)

@@ -20,9 +20,9 @@
 //   - The guard ClaimDeleted looks for PVCs that ask for a volume, and those aren't Bound. The PVC in
 //     claimRef is read before the deletion, and so are those of released twins, with the design
 //     page's exception.
-//   - The guard NoClaimToRebind ignores Bound PVCs, and so does the finalizer of a data source.
-//   - For the guard ClonesFinished and for an unfinished operation, a Bound PVC needs no new volume,
-//     just like a missing one. The PVC is read where the difference decides about data.
+//   - Bound PVCs don't count for the guard NoClaimToRebind, and don't hold a data source's finalizer.
+//   - The guard ClonesFinished and the provisioner treat an unfinished operation as unwanted whether
+//     its PVC is Bound or missing. The PVC is read where the difference decides about data.
 //   - The PV that ends an operation, or was just saved, is local. A PV that turns out to have the
 //     name of a new one is read.
 //   - The PV finalizer and the copies of a delete delay are written only to stored PVs, with their

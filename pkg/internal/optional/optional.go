@@ -1,8 +1,7 @@
-// Package optional has the methods that were added to the controllers' dependencies after their
-// interfaces were released. A released interface can't gain methods, so callers find these with a
-// type assertion, which fails silently. They are declared here so that package app, which connects
-// the parts, can check at compile time that our types implement them. An interface whose package
-// may import the implementation is checked there instead.
+// Package optional has interfaces that callers find with a type assertion, because a released
+// interface can't gain methods. Such an assertion fails silently, so they are declared here, where
+// package app, which connects the parts, can check at compile time that our types implement them.
+// An interface whose package may import the implementation is checked there instead.
 package optional
 
 import (
@@ -26,7 +25,7 @@ type Rebinder interface {
 }
 
 // Contender extends provisioner.Ownership for --node-deployment with immediate binding, where the
-// sidecars of all nodes take turns to select their own node for a claim.
+// sidecars of all nodes compete to select their own node for a claim.
 type Contender interface {
 	// Taken is called for each claim that has another node selected.
 	Taken(claim *corev1.PersistentVolumeClaim)

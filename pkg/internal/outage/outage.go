@@ -61,8 +61,7 @@ func probeWhile[L runtime.Object](
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait.Jitter(pause, 1)):
-			// The request has no timeout of its own, or a server that is merely slow would never count as
-			// reachable.
+			// The request has no timeout, or a server that is merely slow would never count as reachable.
 			_, err = list(ctx, metav1.ListOptions{Limit: 1})
 		}
 	}

@@ -98,7 +98,6 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 		if err := read(number, value); err != nil {
 			return err
 		}
-		// Skip the part of the field that read has left.
 		if _, err := io.Copy(io.Discard, value); err != nil {
 			return err
 		}

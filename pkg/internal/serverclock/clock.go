@@ -68,8 +68,7 @@ func (c *Clock) Skew(now time.Time) time.Duration {
 	if latest == nil {
 		return 0
 	}
-	// The time since the response is monotonic, so a jump of the local clock shows even before the
-	// next response.
+	// The time since the response is monotonic, so a jump of the local clock shows at once.
 	serverNow := latest.date.Add(now.Sub(latest.received))
 	if skew := now.Sub(serverNow); skew > tolerance {
 		return skew
