@@ -14,7 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// call is a DeleteVolume call: its request, the values of its secret and, later, its result.
+// call holds the request of a CSI DeleteVolume call, the values of its Secret and, later, its result.
 type call struct {
 	provisioning.Deletion
 	secrets map[string]string
@@ -28,9 +28,11 @@ type call struct {
 func (c *Controller) prepareCall(ctx context.Context, pv *corev1.PersistentVolume, expected guard.Action) (*call, error) {
 	d, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
 	if err != nil {
-		c.deletions.Idle(pv.UID) // no process can have sent a request that cannot be made
+		// If the request can't be built, no earlier process can have sent it either.
+		c.deletions.Idle(pv.UID)
 		return nil, err
 	}
+
 	next := &call{Deletion: d}
 	if expected != guard.Delete {
 		return next, nil
@@ -38,8 +40,8 @@ func (c *Controller) prepareCall(ctx context.Context, pv *corev1.PersistentVolum
 	return next, c.readSecret(ctx, next)
 }
 
-// readSecret sets the secret values of the call. If the secret does not exist or access to it is forbidden, it sets the
-// note instead: many drivers delete without it.
+// readSecret loads the Secret into the call. If the Secret is missing or forbidden, it only sets
+// call.Note, because many drivers can delete without it.
 func (c *Controller) readSecret(ctx context.Context, call *call) error {
 	logger := klog.FromContext(ctx)
 	if call.Note != "" {
@@ -48,6 +50,7 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 	if call.Warning != nil {
 		c.events.Record(call.PV, provisioning.EventNoSecret(call.Warning))
 	}
+
 	ref := call.Secret
 	if ref == nil {
 		return nil
@@ -81,21 +84,27 @@ func (c *Controller) checkResult(ctx context.Context, call *call) error {
 	return call.err
 }
 
-// reportMissingSecret is called after a successful call. Without its secret, the SMB driver answers OK and deletes nothing.
+// reportMissingSecret warns the administrator if a call has succeeded without its Secret. The SMB
+// driver, for example, then responds with OK and deletes nothing.
 func (c *Controller) reportMissingSecret(ctx context.Context, call *call) {
-	var name string
+	var detail string
 	switch {
 	case call.Secret != nil && call.Note != "":
-		name = fmt.Sprintf(", which cannot be read: %s/%s", call.Secret.Namespace, call.Secret.Name)
+		detail = fmt.Sprintf(", which cannot be read: %s/%s", call.Secret.Namespace, call.Secret.Name)
 	case call.Warning != nil: // An earlier event has said why the secret isn't used.
 	default: // The call had its secret, or the volume isn't known to have one.
 		return
 	}
 
-	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: fmt.Sprintf(
-		"DeleteVolume has succeeded without its secret%s. Some drivers then delete nothing, "+
-			"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it",
-		name, call.Handle())}
+	event := provisioning.Event{
+		Type:      corev1.EventTypeWarning,
+		Reason:    "VolumeFailedDelete",
+		Secondary: true,
+		Message: fmt.Sprintf(
+			"DeleteVolume has succeeded without its secret%s. Some drivers then delete nothing, "+
+				"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it",
+			detail, call.Handle()),
+	}
 	event.Message += guard.ReuseWarning(c.reader.VolumeOf(call.PV))
 	c.provisioner.ReportPV(ctx, call.PV, provisioning.ReportNoSecret, event)
 }

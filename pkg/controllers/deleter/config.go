@@ -11,35 +11,36 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 )
 
-// Config describes a Controller. All fields but Pod are required.
+// Config configures the Controller that deletes the volumes of released PersistentVolumes. All fields
+// but Pod are required.
 type Config struct {
 	*shared.Parts
 	Informers Informers
 	Driver    VolumeDriver
 	Creations Creations
-	// Workers is the number of PersistentVolumes that are processed concurrently (--delete-threads). Zero disables
-	// deletion.
+	// Workers is the number of PVs that are processed at once (--delete-threads). Zero disables deletion.
 	Workers int
-	// Pod, optional, is that of this process. It gets a warning while too many volumes wait for their delete delay.
+	// Pod is the sidecar's own pod. It gets a Warning while too many volumes wait for a delete delay.
 	Pod *corev1.ObjectReference
 }
 
-// VolumeDriver deletes volumes. A call has its own deadline and returns the driver's error unchanged.
+// VolumeDriver deletes volumes through the CSI driver. Each call has its own deadline, and returns the
+// driver's error unchanged.
 type VolumeDriver interface {
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
 }
 
-// Informers register event handlers. A handler is also called for each object that exists when it is registered.
+// Informers register event handlers. A handler is also called for each object that already exists.
 type Informers interface {
 	OnPV(cluster.Handler[*corev1.PersistentVolume]) (synced func() bool, err error)
 	OnClass(cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 	OnAttachment(cluster.Handler[*storagev1.VolumeAttachment]) (synced func() bool, err error)
 }
 
-// claimEvents are Informers that also watch claims, as cluster.Informers do.
+// claimEvents is implemented by Informers that also watch PVCs.
 type claimEvents interface {
 	OnClaimChange(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 }
 
-// It is found by a type assertion, which would fail in silence.
+// Run finds claimEvents by a type assertion, which would fail silently without this check.
 var _ claimEvents = (*cluster.Informers)(nil)

@@ -26,7 +26,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// Controller deletes volumes. Create it with New.
+// Controller calls the CSI driver's DeleteVolume for each released PersistentVolume (PV) whose reclaim
+// policy is Delete, and then removes the PV. Create it with New.
 type Controller struct {
 	reader       *lookup.Reader
 	cache        lookup.Cache
@@ -37,7 +38,8 @@ type Controller struct {
 	pvFinalizers *cluster.PVFinalizers
 
 	provisioner provisioner
-	protector   *protector.Protector
+	// protector maintains the finalizer and the delete delay of PVs.
+	protector *protector.Protector
 
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
@@ -52,21 +54,23 @@ type Controller struct {
 	tracer   *trace.Tracer
 	metrics  *metrics
 
-	// startedAt is when Run began. caughtUpAtStart reports that the cache of PersistentVolumes had caught up by then.
-	startedAt       time.Time
+	// startedAt is when Run began.
+	startedAt time.Time
+	// caughtUpAtStart reports that the PV cache had caught up with the API server by then.
 	caughtUpAtStart bool
 
-	// claimReads are the reads of the PVCs of twins, by namespace and name.
+	// claimReads lets workers share a GET of a PVC, keyed by its namespace and name.
 	claimReads sharedread.Group[*corev1.PersistentVolumeClaim]
 
 	states      *states
 	unprotected *unprotectedPVs
 	holders     guard.Holders
-	queue       *loop.Loop[string] // names of PersistentVolumes to delete
+	// queue holds the names of the PVs to delete.
+	queue *loop.Loop[string]
 }
 
-// New returns a Controller for cfg, or an error if cfg is incomplete. It sends no request and registers no handler; Run
-// does.
+// New returns a Controller, or an error if cfg is incomplete. Only Run sends requests and registers
+// event handlers with the informers.
 func New(cfg Config) (*Controller, error) {
 	if err := shared.CheckRequired(map[string]bool{
 		"Parts": cfg.Parts == nil, "Informers": cfg.Informers == nil, "Driver": cfg.Driver == nil,
@@ -113,8 +117,8 @@ func New(cfg Config) (*Controller, error) {
 
 	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
 	c.queue, errQueue = loop.New(loop.Config[string]{
-		Name: "volumes", Workers: cfg.Workers, Gate: c.afterRecords(cfg.Gate), RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-		Flow: c.flowOf, Waited: waited,
+		Name: "volumes", Workers: cfg.Workers, Gate: c.afterRecords(cfg.Gate),
+		RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax, Flow: c.flowOf, Waited: waited,
 	})
 	if err := errors.Join(errWaited, errQueue); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
@@ -128,8 +132,9 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
-// Run deletes volumes until stop ends. Then it takes no new keys, tries once more to remove the PersistentVolumes of
-// deleted volumes, and returns when running calls have finished, or when work ends. It must be called once.
+// Run deletes volumes until stop is canceled. It then starts no new deletion, tries once more to
+// remove the PVs of deleted volumes, and returns when the running calls have finished or work is
+// canceled. It must be called only once.
 func (c *Controller) Run(stop, work context.Context) error {
 	c.deletions.Start()
 	c.startedAt = time.Now()
@@ -137,7 +142,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
-	errClass := c.watchClasses(stop) // This comes after OnPV, so that the PVs which it reviews get their delete events.
+	// This must follow OnPV, or the state of a PV that watchClasses reviews could miss its delete event.
+	errClass := c.watchClasses(stop)
 	var errClaim error
 	if claims, ok := c.informers.(claimEvents); ok {
 		_, errClaim = claims.OnClaimChange(c.onClaim)
@@ -161,8 +167,10 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// afterRecords returns a gate that first holds the queue until the operations of earlier processes are read, because one
-// of them may still be creating or cloning a volume. The reader logs a failure and gives up in time. next may be nil.
+// afterRecords returns a gate that blocks the queue until the provisioner has read the Leases in which
+// earlier processes recorded their CreateVolume calls, because the driver may still be creating or
+// cloning a volume. If that read keeps failing, the provisioner logs it and gives up. The gate then
+// calls next, which may be nil.
 func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		c.provisioner.AwaitRecords(ctx)
@@ -173,7 +181,7 @@ func (c *Controller) afterRecords(next func(context.Context) error) func(context
 	}
 }
 
-// flowOf returns the place of a PersistentVolume in the fair queue.
+// flowOf returns the class and namespace of a PV, by which the queue shares its workers fairly.
 func (c *Controller) flowOf(name string) loop.Flow {
 	pv := c.cache.PV(name)
 	if pv == nil || pv.Spec.ClaimRef == nil {
@@ -190,15 +198,15 @@ func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.deletions.Forget(pv.UID)
 }
 
-// forgetDeleted calls forget if the cache does not have pv any more: its delete event may have come while a worker was
-// updating its state.
+// forgetDeleted calls forget if pv has left the cache. Its delete event may have arrived while a
+// worker was updating its state.
 func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
 	if c.reader.CachedPV(pv) == nil {
 		c.forget(pv)
 	}
 }
 
-// Len returns the number of PersistentVolumes that have a state.
+// Len returns the number of PVs about which the controller remembers something.
 func (c *Controller) Len() int {
 	names := slices.Concat(c.states.where(func(state) bool { return true }), c.protector.Remembered())
 	slices.Sort(names)

@@ -10,7 +10,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// deleteVolume deletes a volume that no guard holds according to the caches, and then its PV.
+// deleteVolume calls the CSI driver's DeleteVolume, and then removes the PersistentVolume (PV). The
+// caller has found that the guards, which are the checks in package guard, permit that for the cached
+// objects.
 func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
 	pv := in.pv
 	next, called := c.callIfConfirmed(ctx, in)
@@ -62,16 +64,18 @@ func (c *Controller) callIfConfirmed(ctx context.Context, in *intent) (next loop
 	return loop.Done(), true
 }
 
-// cachesStillPermit gives the caches the last word, because they can be newer than the live objects by now.
+// cachesStillPermit checks the caches once more, because by now they can be newer than the live objects.
 func (c *Controller) cachesStillPermit(planned *corev1.PersistentVolume) bool {
 	pv := c.reader.CachedPV(planned)
 	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == guard.Delete
 }
 
-// spareVolume handles every pair of verdicts other than Delete and Delete. No case deletes the volume.
+// spareVolume handles every pair of cached and live verdicts other than Delete and Delete. It waits,
+// or leaves the data to a twin, which is another volume that shares it. No case deletes the volume.
 func (c *Controller) spareVolume(ctx context.Context, in *intent, live judgement) loop.Result {
 	isConfirmed := live.Action == in.cached.Action
-	mayKeep := isConfirmed || !live.Warns // One twin with Retain is proof enough.
+	// A live Keep without a warning means that a twin has Retain, which needs no confirmation.
+	mayKeep := isConfirmed || !live.Warns
 	switch {
 	case live.Action == guard.Ignore:
 		return loop.Done()

@@ -1,7 +1,8 @@
-// Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV.
-// Package guard decides whether a volume may be deleted. It is asked about the caches, about live
-// objects, and about the caches again. The driver is called only if every verdict is Delete.
-// docs/design/deletion.md has the rules and their reasons.
+// Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV. The
+// checks in package guard, called guards, decide whether a volume may be deleted. They are evaluated
+// against the informer caches, against live objects from the API server, and against the caches again.
+// The driver is called only if every verdict is Delete. docs/design/deletion.md has the rules and
+// their reasons.
 //
 // # An ordinary deletion
 //
@@ -10,7 +11,7 @@
 //  3. judge.go asks the guards about the cached objects.
 //  4. call.go builds the request and reads its Secret.
 //  5. live.go reads the PV, its PVC and its class from the API server.
-//  6. delete.go has those objects judged, and calls DeleteVolume.
+//  6. delete.go evaluates the guards against those objects, and calls DeleteVolume.
 //  7. remove.go deletes the PV and removes its finalizer.
 //
 // # Other cases

@@ -13,17 +13,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// judgement is a verdict with the facts that it follows from.
+// judgement is the verdict of package guard on whether a volume may be deleted, together with the
+// facts that it follows from.
 type judgement struct {
 	guard.Verdict
 	facts guard.Facts
 	// live reports that the facts are from the API server, so that asking again costs requests.
 	live bool
-	// cachedTwins are the twins as the caches had them before any of the facts was read.
+	// cachedTwins are the other volumes with the same data, as the caches had them before any live read.
 	cachedTwins []*guard.Twin
 }
 
-// judgeCached judges v by the caches and the memory of this process. It sends no request.
+// judgeCached judges v by the informer caches and the memory of this process. It sends no request.
 func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 	caches := c.cachesFor(v.PV)
 	j := c.judge(v, guard.Objects{
@@ -70,7 +71,7 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 
 func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (j judgement) {
 	j.facts, j.Verdict = objects.Judge(v, time.Now())
-	// A volume that was kept for a twin stays kept, although that twin may be gone before the removal succeeds.
+	// A volume that was kept for a twin stays kept, even if that twin goes before the PV is removed.
 	if twin := c.states.get(v.PV.UID).keptFor; twin != nil {
 		j.facts.Twins = append(j.facts.Twins, twin)
 		j.Verdict = guard.Judge(j.facts)
@@ -79,18 +80,18 @@ func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (j judg
 }
 
 // addMemory adds what only this process knows to the facts about a volume or one of its twins.
-func (c *Controller) addMemory(f *guard.Facts) {
-	pv := f.Volume.PV
-	s := c.states.get(pv.UID)
+func (c *Controller) addMemory(facts *guard.Facts) {
+	pv := facts.Volume.PV
+	progress := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
-		c.protector.AddDelay(f)
-		f.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
-		f.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.ReleasedAt(pv).Add(f.Postponement))
+		c.protector.AddDelay(facts)
+		facts.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
+		facts.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.ReleasedAt(pv).Add(facts.Postponement))
 	}
 
 	// This comes last. All memory of pv is dropped when it leaves the cache, so what was read above is
 	// complete only if the cache still has pv.
-	f.Leaving = s.volume != volumeExists || s.keptFor != nil || c.reader.CachedPV(pv) == nil
+	facts.Leaving = progress.volume != volumeExists || progress.keptFor != nil || c.reader.CachedPV(pv) == nil
 }
 
 // circumstances returns what the provisioner knows about a pending claim.

@@ -19,30 +19,33 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file has the last look at the API server before a volume or its PersistentVolume is removed.
+// This file rereads objects from the API server right before a volume or its PersistentVolume (PV) is
+// deleted, because the informer caches may be stale.
 
-// errChanged ends an attempt. The watch brings the change, and with it the next attempt if one is needed.
+// errChanged ends an attempt without a failure. The watch event of the change starts the next attempt,
+// if one is needed.
 var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume has changed or is gone"))
 
-// liveObjects are the objects that were read from the API server for one deletion. A nil object does not exist.
+// liveObjects are the objects that were read for one deletion. A nil object doesn't exist.
 type liveObjects struct {
 	// reader reads them, and its caches stand in for the objects that were not read.
 	reader *lookup.Reader
 
 	pv    *corev1.PersistentVolume
 	class *storagev1.StorageClass
-	// twins are by name. onlyTwins reports that the cache is not to be asked for more.
-	twins     map[string]*corev1.PersistentVolume
+	// twins are the other PVs with the same handle or directory, by name.
+	twins map[string]*corev1.PersistentVolume
+	// onlyTwins reports that sharing must not add further twins from the cache.
 	onlyTwins bool
 	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
-	// cachedTwins are those of the judgement that the objects were read for.
+	// cachedTwins are the twins as the caches had them before these reads.
 	cachedTwins []*guard.Twin
-	// attachments are by the name of their PersistentVolume.
+	// attachments are keyed by the name of their PV.
 	attachments map[string]*storagev1.VolumeAttachment
 }
 
-// readLive reads what the verdict of the caches depends on. The twins and the attachments may take
-// long, so they come before pv. Only one rare read, which needs the live PVC, comes after it.
+// readLive reads the objects that the cached verdict depends on. The twins and the attachments may
+// take long, so they are read before pv. Only readSuccessor, which needs the live PVC, comes after it.
 func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
 		reader:      c.reader,
@@ -51,6 +54,7 @@ func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, 
 		attachments: map[string]*storagev1.VolumeAttachment{},
 		cachedTwins: cached.cachedTwins,
 	}
+
 	if err := c.readTwins(ctx, live, cached); err != nil {
 		return nil, err
 	}
@@ -72,8 +76,8 @@ func (live *liveObjects) readAttachment(ctx context.Context, pv *corev1.Persiste
 	return err
 }
 
-// readReleased reads pv, its claim and its class, all at once. The error is errChanged if pv no longer asks for the
-// same deletion.
+// readReleased reads pv, its PVC and its StorageClass concurrently. It returns errChanged if pv no
+// longer asks for the same deletion.
 func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
 	var errClaim, errClass, errPV error
 	var reading sync.WaitGroup
@@ -91,10 +95,12 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	})
 	live.pv, errPV = c.reader.LivePV(ctx, pv)
 	reading.Wait()
+
 	switch {
 	case errPV != nil:
 		return errPV
-	case !c.sameDeletion(pv, live.pv), !c.sameDeletion(pv, c.reader.CachedPV(pv)): // The other reads may have taken longer.
+	case !c.sameDeletion(pv, live.pv), !c.sameDeletion(pv, c.reader.CachedPV(pv)):
+		// The cache can be newer than live.pv, because the other reads may have taken longer.
 		return errChanged
 	case errClass != nil:
 		return fmt.Errorf("read whether the StorageClass has a delete delay: %w", errClass)
@@ -103,7 +109,8 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	return errClaim
 }
 
-// sameDeletion reports whether now, which is nil if it is gone, asks for the deletion that was planned.
+// sameDeletion reports whether a newer version of a PV still asks for the deletion that was planned.
+// now is nil if the PV is gone.
 func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 	if now == nil || !c.settings.OursPV(now) || !volume.ShouldDelete(now) {
 		return false
@@ -113,7 +120,7 @@ func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
 	return sameClaim && sameClass && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
 }
 
-// volumeOf returns the volume of pv, with the class that was read if it has that one.
+// volumeOf returns the volume of pv. It has the live class if pv names the class that was read.
 func (live *liveObjects) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
 	v := live.reader.VolumeOf(pv)
 	if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {

@@ -11,13 +11,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// readTwins reads the other PVs that have the handle or the directory of the volume. Most have none.
+// readTwins reads the twins of a released volume from the API server. Twins are the other
+// PersistentVolumes (PVs) with the same handle or directory, and most volumes have none.
 func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
-	// If one twin has the data, no other is read, since thousands may have one directory.
+	// If the verdict rests on one twin, no other is read, because thousands may share a directory.
 	live.onlyTwins = cached.Twin != nil
 	if live.onlyTwins {
 		return live.readTwin(ctx, cached.Twin.Name)
 	}
+
 	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
 	if err != nil {
 		return err
@@ -30,7 +32,9 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 			live.twins[twin.Name] = twin.PV
 		}
 	}
-	if len(live.twins) >= guard.Crowd { // If each of them read all others, their deletions would never end.
+
+	if len(live.twins) >= guard.Crowd {
+		// If each of so many twins read all the others, their deletions would take too long.
 		return c.readUncachedClaims(ctx, live)
 	}
 	for name := range live.twins {
@@ -41,6 +45,7 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 	return nil
 }
 
+// readTwin reads the PV of that name and, if it is to be deleted too, its PVC and its attachment.
 func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	twin, err := live.reader.LivePVNamed(ctx, name)
 	live.twins[name] = twin
@@ -53,8 +58,8 @@ func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	return live.readAttachment(ctx, twin)
 }
 
-// readSuccessor reads the uncached PV of a new claim that has the old name. The watch may lag by
-// longer than another process takes to give the directory to that claim.
+// readSuccessor reads the PV of a new PVC that has the name of the deleted one, if the cache lacks
+// that PV. Another process may give the directory to that PVC faster than the watch reports it.
 func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) error {
 	successor := live.claims[guard.ClaimOf(live.pv)]
 	isBound := successor != nil && successor.Spec.VolumeName != ""
@@ -64,7 +69,7 @@ func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) er
 	return nil
 }
 
-// sharing returns the twins of v that were read, and the cached ones that were not.
+// sharing returns the twins of v, in their live version where one was read.
 func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.Volume) {
 	if !live.onlyTwins {
 		sharing = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {
@@ -83,8 +88,8 @@ func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.
 	return sharing
 }
 
-// readUncachedClaims reads the PVCs of released twins that the cache of a node lacks. It may have
-// dropped a Bound one, which holds its twin and so the data.
+// readUncachedClaims reads the PVCs of released twins that the cache lacks. With --node-deployment,
+// the cache may have dropped a Bound PVC, which still protects its twin and therefore the data.
 func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) error {
 	if c.reader.Node == "" {
 		return nil
@@ -111,7 +116,9 @@ func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) 
 // readClaimUnlessGone returns the PVC that a twin names, or nil if that has been found to be gone.
 // The cache stores every new PVC that a cached local PV names. One read is therefore enough, provided
 // that the cache had this version of the twin before the read, and still has it.
-func (c *Controller) readClaimUnlessGone(ctx context.Context, twin *corev1.PersistentVolume) (*corev1.PersistentVolumeClaim, error) {
+func (c *Controller) readClaimUnlessGone(
+	ctx context.Context, twin *corev1.PersistentVolume,
+) (*corev1.PersistentVolumeClaim, error) {
 	version := twin.ResourceVersion
 	cached := c.reader.CachedPV(twin)
 	isCached := cached != nil && version != "" && cached.ResourceVersion == version

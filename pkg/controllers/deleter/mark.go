@@ -19,13 +19,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
+// A recreated PVC can get its released PersistentVolume (PV) back. To end that before DeleteVolume,
+// the deleter marks the PV with the annotation deletion-begun, and waits until its cache shows the mark.
+
 // markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
 // are too old, and the watch's event starts a new attempt. It is short, because a lagging cache that
 // reaches the mark can still lack later changes. Another sidecar may have finished the deletion and
 // given the directory to a new PVC, whose files a second call would erase.
 const markPatience = 200 * time.Millisecond
 
-// cacheLags is the wait for that event.
+// cacheLags is the verdict while the cache doesn't show the mark yet.
 var cacheLags = judgement{
 	Verdict: guard.Verdict{
 		Action:        guard.AwaitSidecar,
@@ -36,9 +39,9 @@ var cacheLags = judgement{
 	live: true,
 }
 
-// markDeletion says in the judged version of a PersistentVolume that its volume is about to be deleted, so that no
-// process gives it to a claim from now on. The error is errOtherVersion if one may have done so already.
-// It returns the newest known version, which lacks the mark if a webhook has removed that.
+// markDeletion marks the version of the PV that the guards have judged, so that no process gives the
+// volume to a PVC from now on. It returns errOtherVersion if one may have done so already. Otherwise
+// it returns the newest known version, which lacks the mark if a webhook has removed that.
 func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*corev1.PersistentVolume, error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -52,8 +55,9 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 		return nil, errChanged
 	}
 
-	// Without the permission, no claim can get the volume either. But an admission policy may refuse
-	// only the mark, also with a 403, and that is harmless only if the class does not rebind.
+	// If the sidecar may not patch PVs, it can't give the volume to a PVC either. But an admission
+	// policy may refuse only the mark, also with a 403, which is harmless only if the class doesn't
+	// rebind.
 	lacksPermission := pvpatch.LacksPermission(ctx, c.pvAccess, err)
 	isHarmless := apierr.Refused(err) && !rebind.Enabled(judged.class)
 	if !lacksPermission && !isHarmless {
@@ -70,6 +74,7 @@ func (c *Controller) awaitMark(ctx context.Context, live *corev1.PersistentVolum
 	if !rebind.DeletionBegun(live) {
 		return true
 	}
+
 	changed := make(chan struct{}, 1)
 	c.states.update(live.UID, live.Name, func(s *state) { s.changed = changed })
 	defer c.states.update(live.UID, live.Name, func(s *state) { s.changed = nil })
@@ -86,12 +91,12 @@ func (c *Controller) awaitMark(ctx context.Context, live *corev1.PersistentVolum
 	return true
 }
 
-// isBeforeMark reports whether cached, which is nil if it is gone, is older than the mark.
+// isBeforeMark reports whether the cached PV is older than the mark. cached is nil if the PV is gone.
 func isBeforeMark(cached, marked *corev1.PersistentVolume) bool {
 	if cached == nil || rebind.DeletionBegun(cached) {
 		return false
 	}
-	// Another controller may have removed the mark again.
+	// Another controller may have removed the mark again, so only the resource versions can tell.
 	order, err := resourceversion.CompareResourceVersion(cached.ResourceVersion, marked.ResourceVersion)
 	return err != nil || order < 0
 }

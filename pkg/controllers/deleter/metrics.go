@@ -14,13 +14,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// metrics has the metrics of sig-storage-lib-external-provisioner about deletions.
+// metrics are the Prometheus metrics about deletions. Most come from sig-storage-lib-external-provisioner.
 type metrics struct {
 	libmetrics.Metrics
 	labels *series.Bounds
 }
 
-// newMetrics registers the metrics. classesOf returns the class of each PersistentVolume with a standing.
+// newMetrics registers the metrics. classesOf lists the class of each PV that is failing, or delayed.
 func newMetrics(
 	registerer prometheus.Registerer, class func(string) *storagev1.StorageClass, classesOf func(standing) []string,
 	countPolled func() float64,
@@ -28,11 +28,14 @@ func newMetrics(
 	m := &metrics{Metrics: libmetrics.New("controller")}
 	m.labels = series.New(series.Config{
 		ClassExists: func(name string) bool { return class(name) != nil },
-		// A deletion is counted after the PersistentVolume is deleted, and possibly its class. The series of such a class are kept: only
-		// administrators create classes, so there are few.
+		// A deletion is counted after its PV is gone, and possibly its class too. The series of such a
+		// class are kept, because only administrators create classes, so there are few.
 		ObjectExists: func(types.UID) bool { return true },
-		ByClass:      []series.Metric{m.PersistentVolumeDeleteTotal, m.PersistentVolumeDeleteFailedTotal, m.PersistentVolumeDeleteDurationSeconds},
+		ByClass: []series.Metric{
+			m.PersistentVolumeDeleteTotal, m.PersistentVolumeDeleteFailedTotal, m.PersistentVolumeDeleteDurationSeconds,
+		},
 	})
+
 	if registerer == nil {
 		return m, nil
 	}
@@ -47,8 +50,9 @@ func newMetrics(
 			"Released PersistentVolumes that wait for a delete delay, by StorageClass.",
 			func() []string { return classesOf(delayed) })),
 		registerer.Register(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Subsystem: "controller", Name: "persistentvolume_delete_delayed_polled",
-			Help: "PersistentVolumes that wait for their delete delay and cost kube-controller-manager a request every 15 seconds.",
+			Subsystem: "controller",
+			Name:      "persistentvolume_delete_delayed_polled",
+			Help:      "PersistentVolumes that wait for their delete delay and cost kube-controller-manager a request every 15 seconds.",
 		}, countPolled)),
 	)
 }
@@ -57,7 +61,7 @@ func (c *Controller) setStanding(pv *corev1.PersistentVolume, to standing) {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing = to })
 }
 
-// classesOf returns the class of each PersistentVolume with that standing whose volume is still to be deleted.
+// classesOf returns the class of each released PV that has this standing and isn't removed yet.
 func (c *Controller) classesOf(want standing) (classes []string) {
 	for _, name := range c.states.where(func(s state) bool { return s.standing == want && s.object != finalizerRemoved }) {
 		if pv := c.cache.PV(name); pv != nil && volume.ShouldDelete(pv) {
@@ -79,6 +83,6 @@ func (m *metrics) failed(pv *corev1.PersistentVolume) {
 }
 
 func (m *metrics) count(pv *corev1.PersistentVolume, inc func(class string)) {
-	const noUID = "" // the series outlive the PersistentVolume
+	const noUID = "" // The series outlive the PV.
 	m.labels.Count(noUID, series.Labels{Class: pv.Spec.StorageClassName}, func(l series.Labels) { inc(l.Class) })
 }

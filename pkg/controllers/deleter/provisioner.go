@@ -25,21 +25,23 @@ type provisioner interface {
 
 // Creations is the state of the controller that creates volumes. Its methods may be called concurrently.
 type Creations interface {
-	// PVExists is called before a PersistentVolume is deleted. The caller holds the lock of its volume.
+	// PVExists is called before a PersistentVolume (PV) is deleted. The caller has locked its volume.
 	PVExists(ctx context.Context, pv *corev1.PersistentVolume)
-	// UnsavedPV returns the name of a PersistentVolume of another claim that is about to be created for the volume with
-	// the handle; "" if there is none.
+	// UnsavedPV returns the name of a PV that is about to be created with this handle for another
+	// claim, or "" if there is none.
 	UnsavedPV(handle string, claim types.UID) string
-	// OperationEnded reports whether no Lease records the operation that created the volume of the claim. If it returns
-	// false, the functions of OnOperationChange are called when that may have changed.
+	// OperationEnded reports whether the claim's CreateVolume calls are no longer recorded in a Lease.
+	// If it returns false, the functions passed to OnOperationChange are called when that may have
+	// changed.
 	OperationEnded(claim types.UID) bool
 	OnOperationChange(changed func(claim types.UID))
 }
 
-// Operations is what the deleter asks of a Creations that offers it, as provisioner.Controller does.
+// Operations are optional methods of a Creations, which provisioner.Controller implements. An
+// operation consists of all CreateVolume calls for one claim.
 type Operations interface {
-	// UpcomingVolumes returns the volumes of other claims that are about to get a PersistentVolume and may have the data
-	// of v.
+	// UpcomingVolumes returns the volumes of other claims that are about to get a PV, and that may
+	// have the data of v.
 	UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume
 	// VolumeEnded is OperationEnded for the operation of the claim that has this volume name.
 	VolumeEnded(claim types.UID, volumeName string) bool
@@ -49,8 +51,8 @@ type Operations interface {
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
 
-// provisionerOf completes cfg.Creations. Our own has all parts, but that of an embedding program
-// may have been written before some of them existed.
+// provisionerOf adds fallbacks for the optional interfaces that cfg.Creations lacks. Our provisioner
+// has them all, but that of an embedding program may be older than some of them.
 func provisionerOf(cfg Config) provisioner {
 	plain := plainCreations{cfg.Creations, cfg.Events}
 	return struct {
@@ -100,7 +102,9 @@ func (p plainCreations) Retain(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-func (p plainCreations) ReportPV(_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event) {
+func (p plainCreations) ReportPV(
+	_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event,
+) {
 	p.events.Record(pv, event)
 }
 
@@ -108,5 +112,6 @@ func (plainCreations) AwaitRecords(context.Context) {}
 
 func (plainCreations) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
 
-// Circumstances knows nothing, so a pending claim holds its earlier volume in more cases, never in fewer.
+// Circumstances returns the zero value, with which a pending PVC keeps its earlier volume from being
+// deleted in more cases, never in fewer.
 func (plainCreations) Circumstances(types.UID) rebind.Circumstances { return rebind.Circumstances{} }

@@ -17,13 +17,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// removalGrace is how long a stop waits for the removal of a PersistentVolume. The next process can do that as well.
+// removalGrace is how long a shutdown waits for the removal of a PersistentVolume (PV) from the API
+// server. It is short, because the next process can finish that.
 const removalGrace = 5 * time.Second
 
 // anyVersion is the resource version that makes removePV unconditional.
 const anyVersion = ""
 
-// errOtherVersion is the result of a write that was meant only for the version of a PersistentVolume that was judged.
+// errOtherVersion means that a write was rejected because the PV has changed since it was checked.
 var errOtherVersion = errors.New("it has changed since it was checked")
 
 // removeDeleted removes the PersistentVolume of a deleted volume. start is when the attempt began.
@@ -39,7 +40,8 @@ func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVol
 	return loop.Done()
 }
 
-// removePV deletes the object, if it has that resource version, and removes the protection finalizer from it, each once.
+// removePV deletes the PV if it has that resource version, and then removes the sidecar's finalizer.
+// It skips the DELETE request if the PV is already being deleted.
 func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {
 	if c.states.get(pv.UID).object == objectExists && pv.DeletionTimestamp == nil {
 		if err := c.deletePV(ctx, pv, version); err != nil {
@@ -47,12 +49,14 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 		}
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = objectDeleted })
+
 	if !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
 		if c.pvFinalizers.Denied() {
 			return nil
 		}
-		// This process or the instance of another node may have added the finalizer since pv was cached. No one can add it
-		// now: the API server rejects new finalizers on an object that is being deleted.
+		// This process or the sidecar of another node may have added the finalizer since pv was
+		// cached. Nobody can add it now, because the API server rejects new finalizers on a
+		// Terminating object.
 		live, err := c.reader.LivePV(ctx, pv)
 		if err != nil || live == nil || !slices.Contains(live.Finalizers, wellknown.FinalizerPV) {
 			return err
@@ -63,17 +67,18 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 	})
 }
 
-// deletePV deletes the object. It returns nil if the object does not exist any more.
+// deletePV sends the DELETE request. It returns nil if the PV no longer exists.
 func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume, version string) error {
 	err := c.pvAccess.Do(ctx, "delete", func() error {
-		same := metav1.NewUIDPreconditions(string(pv.UID))
+		sameObject := metav1.NewUIDPreconditions(string(pv.UID))
 		if version != anyVersion {
-			same.ResourceVersion = &version
+			sameObject.ResourceVersion = &version
 		}
-		return c.client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: same})
+		return c.client.CoreV1().PersistentVolumes().Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: sameObject})
 	})
+
 	if apierrors.IsConflict(err) {
-		// Either an object with another UID has the name now, or an admission webhook has denied the request.
+		// The UID or the resource version differs, or an admission webhook has denied the request.
 		live, readErr := c.reader.LivePV(ctx, pv)
 		switch {
 		case readErr != nil:

@@ -15,19 +15,23 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// handleVolumeError reports why the volume was not deleted and returns when to try again.
+// handleVolumeError reports why the volume of a released PersistentVolume (PV) wasn't deleted, and
+// returns when the workqueue should try again.
 func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
-	if errors.Is(err, outcome.ErrPostponed) { // the leader lease was too old; the next attempt confirms the deletion again
+	if errors.Is(err, outcome.ErrPostponed) {
+		// The leader's Lease was too old, or lost. The next attempt checks everything again.
 		return loop.RequeueAfter(0)
 	}
 	if errors.Is(err, errOtherVersion) { // That is no failure. The next attempt judges the new version.
 		return c.retry(pv)
 	}
+
 	trace.Fail(ctx, err)
 	if outcome.Of(err) == outcome.NotOurs {
 		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
 		return loop.Done()
 	}
+
 	klog.FromContext(ctx).Error(err, "Cannot delete the volume",
 		"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
 	c.metrics.failed(pv)
@@ -51,14 +55,15 @@ func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
 		return loop.Requeue()
 	}
-	// A claim waits until the driver says that the volume is deleted, so a long backoff would outlast the deletion.
-	// It still grows, or a driver that keeps answering Aborted would be called each second.
+	// A PVC waits until the driver confirms the deletion, so a long backoff would delay it needlessly.
+	// The backoff still grows, or a driver that keeps responding with Aborted would be called every
+	// second.
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
 	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))
 }
 
-// handlePVError reports an error of removePV and returns when to try again. A missing permission is reported once;
-// retryDenied queues the PersistentVolume when it is granted.
+// handlePVError reports an error of removePV, and returns when to try again. A missing permission is
+// reported only once, and retryDenied queues the PV when it has been granted.
 func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
 	reported := c.states.get(pv.UID).removalDenied
@@ -67,6 +72,7 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 		s.removalDenied = denied
 		s.standing = failing
 	})
+
 	if !denied || !reported {
 		c.metrics.failed(pv)
 		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
@@ -78,7 +84,7 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 	return loop.Requeue()
 }
 
-// retryDenied queues the PersistentVolumes that waited for a permission which is not denied any more.
+// retryDenied queues the PVs whose removal needed a permission that is no longer denied.
 func (c *Controller) retryDenied() {
 	mayDelete := c.pvAccess.Refusal("delete") == nil
 	mayChange := c.pvFinalizers.Refusal() == nil

@@ -11,8 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
-// state is the progress of the deletion of one PersistentVolume. The cache may lag behind it; the state prevents that a
-// step is repeated.
+// state is the progress of the deletion of one PersistentVolume (PV). The informer cache may lag
+// behind the controller's own writes, so the state keeps a step from being repeated.
 type state struct {
 	pvName   string
 	volume   volumeState
@@ -21,39 +21,40 @@ type state struct {
 	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
 	wakeUps    wakeUps
-	// changed gets a signal at each change of the cached PV; nil unless a worker waits for one.
+	// changed is signaled when the cached PV changes. It is nil unless a worker is in awaitMark.
 	changed chan struct{}
 	release
 
-	// unclaimedVersion is the resource version that the cached PV had when a node found its PVC gone.
+	// unclaimedVersion is the PV's resource version when a node's sidecar found that its PVC is gone.
 	unclaimedVersion string
 
-	// removalDenied is set while a missing permission prevents that the object is deleted or loses its finalizer.
+	// removalDenied is set while the sidecar lacks the permission to delete the PV or its finalizer.
 	removalDenied bool
 }
 
-// release is the part of the state that begins anew when the PersistentVolume is released again.
+// release is the part of the state that is reset when the PV is released again.
 type release struct {
 	// seen is set at the release, so that every released PV has a state by which it can be found.
 	seen bool
-	// keptFor is the twin because of which the volume is kept; nil for none.
+	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
 	keptFor *guard.Twin
-	// waitingSince is when the deletion began to wait for other work of this process; zero if it never did.
+	// waitingSince is when the deletion first had to wait for other work of this process, or zero.
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.
 	awaitedRetries int
-	// reportedWait is the message of the last event about a wait, and reportedAt its time.
+	// reportedWait is the message of the last event that said why the deletion waits.
 	reportedWait string
-	reportedAt   time.Time
+	// reportedAt is when that event was recorded.
+	reportedAt time.Time
 }
 
 // standing is how the gauges count a released PersistentVolume.
 type standing int
 
 const (
-	inProgress standing = iota // also while it waits for something that needs no repair
-	delayed
-	failing
+	inProgress standing = iota // The deletion is running, or its wait needs no repair.
+	delayed                    // The volume waits for a delete delay.
+	failing                    // The last attempt failed, or the delay is invalid.
 )
 
 // volumeState is what has become of the volume.
@@ -61,42 +62,43 @@ type volumeState int
 
 const (
 	volumeExists  volumeState = iota
-	volumeDeleted             // DeleteVolume succeeded
-	volumeLeft                // it is left to a twin, and the PersistentVolume is removed without DeleteVolume
+	volumeDeleted             // DeleteVolume has succeeded.
+	volumeLeft                // A twin has the data, so the PV is removed without a call.
 )
 
-// objectState is how far the PersistentVolume is removed. That begins when its volume is deleted or left.
+// objectState is how far the removal of the PV has come, once its volume is deleted or left.
 type objectState int
 
 const (
 	objectExists     objectState = iota
-	objectDeleted                // the API server accepted the DELETE request
-	finalizerRemoved             // the last step is done
+	objectDeleted                // The PV is Terminating or gone.
+	finalizerRemoved             // The last step is done.
 )
 
 // halfDone reports whether the volume is deleted while its PersistentVolume still exists.
 func (s state) halfDone() bool { return s.volume == volumeDeleted && s.object != finalizerRemoved }
 
-// wakeUps say which events queue a PersistentVolume again. That only makes the next attempt come sooner, since each wait
-// also has a timer.
+// wakeUps say which events queue a waiting PV again. They only make the next attempt come sooner,
+// because each wait also has a timer.
 type wakeUps struct {
-	// awaited is the UID of a twin, or of the claim whose operation the deletion waits for.
+	// awaited is the UID of the twin, or of the PVC whose provisioning the deletion waits for.
 	awaited types.UID
-	// handle and path are those of the volume. It is queued when another volume with one of them gets Retain.
-	handle, path string
+	// handle is the volume's handle. The PV is queued when another one with that handle gets Retain.
+	handle string
+	// path is the volume's directory, and is matched in the same way.
+	path string
 }
 
-// keys returns the keys in the index of wake-ups. If two kinds of them collide, that costs only a needless wake-up.
+// keys returns the keys for indexWakeUps. A collision between two kinds only causes a needless wake-up.
 func (w wakeUps) keys() []string {
 	return slices.DeleteFunc([]string{string(w.awaited), w.handle, w.path}, func(key string) bool { return key == "" })
 }
 
 const indexWakeUps = "wake-ups"
 
-// states has the state of each PersistentVolume by UID, until the PersistentVolume has left the cache. Safe for
-// concurrent use.
+// states holds the state of each PV by UID, until the PV leaves the cache. It is safe for concurrent use.
 type states struct {
-	// writing makes one step of reading, changing and storing a state.
+	// writing makes it atomic to read, change and store a state.
 	writing sync.Mutex
 	store   cache.ThreadSafeStore
 }
@@ -120,7 +122,8 @@ func (s *states) update(uid types.UID, pvName string, change func(*state)) state
 	changed := s.get(uid)
 	changed.pvName = pvName
 	change(&changed)
-	if changed == (state{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
+	if changed == (state{pvName: pvName}) {
+		// Most bound volumes have nothing to remember, and must cost no memory.
 		s.store.Delete(string(uid))
 	} else {
 		s.store.Update(string(uid), &changed)
@@ -134,8 +137,8 @@ func (s *states) forget(uid types.UID) {
 	s.store.Delete(string(uid))
 }
 
-// takeWaiting returns the names of the PersistentVolumes that have one of these wake-ups, and clears all their wake-ups.
-// The caller queues them. So a thousand events cost one attempt each, and not a thousand.
+// takeWaiting returns the names of the PVs that wait for the event, so that the caller can queue them.
+// It clears all their wake-ups, so that a burst of events queues each PV only once.
 func (s *states) takeWaiting(event wakeUps) (pvNames []string) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -151,7 +154,7 @@ func (s *states) takeWaiting(event wakeUps) (pvNames []string) {
 	return pvNames
 }
 
-// where returns the names of the PersistentVolumes for whose state match returns true, sorted.
+// where returns the sorted names of the PVs whose state matches.
 func (s *states) where(match func(state) bool) (pvNames []string) {
 	for _, stored := range s.store.List() {
 		if found := stored.(*state); match(*found) {

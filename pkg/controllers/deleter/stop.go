@@ -10,7 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// finishRemovals tries once more to remove the PVs whose volume is already deleted.
+// finishRemovals runs at shutdown. It tries once more to remove the PersistentVolumes (PVs) whose
+// volume the driver has already deleted, so that the next process needn't call DeleteVolume again.
 func (c *Controller) finishRemovals(work context.Context) {
 	lastTry, cancel := context.WithTimeout(work, removalGrace)
 	defer cancel()

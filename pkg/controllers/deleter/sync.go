@@ -15,16 +15,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// sync deletes the volume of the PersistentVolume with that name, once, and then the PersistentVolume.
+// sync processes one key of the workqueue. If the PersistentVolume (PV) of that name is released and
+// no guard (a check in package guard) objects, it deletes the volume, and then the PV.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	c.reportVanished(ctx, name)
 	pv := c.cache.PV(name)
 	if pv == nil {
 		return loop.Done()
 	}
+
 	next := c.attempt(ctx, pv)
-	// The PersistentVolume may have got Retain or a claim during a call that was then cut off. Nothing repeats that call,
-	// so a claim for the same data must not wait for a repeat.
+	// The PV may have been changed to Retain or bound again during a call that got no response.
+	// Nothing repeats that call, so a PVC that needs the same data must not wait for a repeat.
 	if next == loop.Done() {
 		c.deletions.Missed(pv.UID)
 	}
@@ -45,13 +47,14 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	}
 	defer unlock()
 
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
-	// The state is dropped after pv has left the cache. So s is complete if the cache still has pv after s was read.
-	if s.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
+	progress := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
+	// The state is dropped after pv leaves the cache, so it is intact if the cache still has pv now.
+	if progress.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
+
 	c.provisioner.PVExists(ctx, pv)
-	if s.volume == volumeDeleted {
+	if progress.volume == volumeDeleted {
 		ctx, span := c.startSpan(ctx, pv)
 		defer span.End()
 		return c.removeDeleted(ctx, pv, time.Now())
@@ -62,14 +65,15 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if cached.Waits() {
 		return c.wait(ctx, pv, cached)
 	}
-	if s.standing == delayed {
+	if progress.standing == delayed {
 		c.setStanding(pv, inProgress)
 	}
 	return c.readAndAct(ctx, pv, cached)
 }
 
-// subscribeAndJudge returns the verdict of the caches. It first sets the wake-ups of pv, because its
-// operation may end, or a twin may get Retain, during the judgement.
+// subscribeAndJudge evaluates the guards against the caches. It first subscribes pv to the events that
+// can end a wait, because they may arrive meanwhile: its provisioning may end, or a twin (another
+// volume with the same data) may be changed to Retain.
 func (c *Controller) subscribeAndJudge(pv *corev1.PersistentVolume) judgement {
 	v := c.reader.VolumeOf(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
@@ -111,7 +115,7 @@ func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume
 	return c.leaveToTwin(ctx, in)
 }
 
-// gather builds the request, and reads the objects for the second judgement. A stop cancels it.
+// gather builds the request, and reads the live objects. It is canceled when the controller stops.
 func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (in *intent, err error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
@@ -127,17 +131,16 @@ func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, ca
 	return in, err
 }
 
-// startSpan starts the span of an attempt to delete the volume, in the trace of the claim that the volume was created
-// for.
+// startSpan starts the span of a deletion attempt, in the trace of the volume's PVC.
 func (c *Controller) startSpan(ctx context.Context, pv *corev1.PersistentVolume) (context.Context, *trace.Span) {
 	if c.tracer == nil {
 		return ctx, nil
 	}
-	s := trace.Subject{UID: string(pv.UID), PV: pv.Name, Class: pv.Spec.StorageClassName, Driver: c.settings.Driver}
+	subject := trace.Subject{UID: string(pv.UID), PV: pv.Name, Class: pv.Spec.StorageClassName, Driver: c.settings.Driver}
 	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
-		s.UID = string(claim.UID)
-		s.Namespace = claim.Namespace
-		s.Claim = claim.Name
+		subject.UID = string(claim.UID)
+		subject.Namespace = claim.Namespace
+		subject.Claim = claim.Name
 	}
-	return c.tracer.Start(ctx, "delete", s)
+	return c.tracer.Start(ctx, "delete", subject)
 }

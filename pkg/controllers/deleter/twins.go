@@ -11,12 +11,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file removes PersistentVolumes without DeleteVolume, because another one has their data.
+// This file removes a released PersistentVolume (PV) without calling DeleteVolume, because a twin has
+// its data. A twin is another volume with the same handle or directory.
 
 // leaveToTwin removes a PV whose data a twin has according to the caches, if the live objects agree.
 func (c *Controller) leaveToTwin(ctx context.Context, in *intent) loop.Result {
-	// The other workers are told before the guards look at what they are doing. So of two twins, at
-	// least one sees the other, and they never leave the data to each other.
+	// The state tells the other workers that this PV is leaving before the guards look at their
+	// states. So of two twins, at least one sees the other, and they never leave the data to each other.
 	pv := in.pv
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeLeft })
 	defer c.states.update(pv.UID, pv.Name, func(s *state) {
@@ -28,7 +29,7 @@ func (c *Controller) leaveToTwin(ctx context.Context, in *intent) loop.Result {
 	return c.spareVolume(ctx, in, c.judgeLive(in.objects))
 }
 
-// keep removes a PersistentVolume whose data a twin has and will not delete.
+// keep removes a PV whose data a twin has and won't delete. Only the first attempt records an event.
 func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	var isRepeat bool
 	c.states.update(pv.UID, pv.Name, func(s *state) {
@@ -38,6 +39,7 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	if isRepeat {
 		return c.removeWithoutVolume(ctx, pv, j)
 	}
+
 	if j.Warns { // No PersistentVolume will delete this volume, so it may leak.
 		c.provisioner.ReportPV(ctx, pv, provisioning.ReportShared, eventLeftBehind(j))
 	} else {
@@ -47,7 +49,7 @@ func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j ju
 	return c.removeWithoutVolume(ctx, pv, j)
 }
 
-// handOver removes a PersistentVolume whose data a twin deletes later. If that fails, the next attempt decides anew.
+// handOver removes a PV whose data a twin deletes later. If that fails, the next attempt decides again.
 func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	next := c.removeWithoutVolume(ctx, pv, j)
 	if c.states.get(pv.UID).object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
@@ -57,8 +59,8 @@ func (c *Controller) handOver(ctx context.Context, pv *corev1.PersistentVolume, 
 	return next
 }
 
-// removeWithoutVolume deletes the PV only in the version that was judged, because a claim may have
-// got it since. A PV that is already Terminating loses its finalizer in any version.
+// removeWithoutVolume deletes the PV only in the version that was judged, because it may have been
+// given to a PVC since. A PV that is already Terminating loses its finalizer in any version.
 func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()

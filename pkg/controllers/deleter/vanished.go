@@ -22,13 +22,13 @@ import (
 // before its volume is deleted. This file reports that volume. It never calls the driver, because
 // administrators also remove a PV in order to keep its volume.
 
-// unprotectedPVs follows the unbound PVs that lack the finalizer. It is apart from their states,
+// unprotectedPVs tracks the unbound PVs that lack the finalizer. It is separate from their states,
 // which are dropped as soon as a PV leaves the cache. It is safe for concurrent use.
 type unprotectedPVs struct {
 	mu sync.Mutex
-	// pending has those whose volume was neither deleted nor left to a twin.
+	// pending has the PVs whose volume was neither deleted nor left to another PV with the same data.
 	pending sets.Set[types.UID]
-	// vanished has their last versions by name, until a worker takes them.
+	// vanished has the last versions of the pending PVs that are gone, by name, until a worker takes them.
 	vanished map[string][]*corev1.PersistentVolume
 }
 
@@ -42,14 +42,14 @@ func (u *unprotectedPVs) add(pv types.UID) {
 	u.pending.Insert(pv)
 }
 
-// settle says that the volume of the PV needs no report.
+// settle records that the volume of the PV needs no report.
 func (u *unprotectedPVs) settle(pv types.UID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.pending.Delete(pv)
 }
 
-// noteVanished remembers a PV that is gone if it is pending, and reports whether it is.
+// noteVanished remembers a deleted PV if it is pending, and reports whether it is.
 func (u *unprotectedPVs) noteVanished(pv *corev1.PersistentVolume) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -80,7 +80,7 @@ func (u *unprotectedPVs) vanishedNames() []string {
 	return slices.Sorted(maps.Keys(u.vanished))
 }
 
-// followUnprotected handles a change of a PV. old is nil if it is new, and now if it is gone.
+// followUnprotected handles an informer event. old is nil for a new PV, and now is nil for a deleted one.
 func (c *Controller) followUnprotected(old, now *corev1.PersistentVolume) {
 	switch {
 	case now == nil:
@@ -100,12 +100,13 @@ func isUnprotected(pv *corev1.PersistentVolume) bool {
 	return deletes && pv.Status.Phase != corev1.VolumeBound && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
-// becomesUnprotected reports whether now is the first version that asks for a deletion without the finalizer.
+// becomesUnprotected reports whether now is the first version to ask for deletion without the finalizer.
 func (c *Controller) becomesUnprotected(old, now *corev1.PersistentVolume) bool {
 	switch {
 	case old != nil && guard.Retains(old):
 		return true
-	case now.Status.Phase != corev1.VolumeReleased: // Nobody expects a static PV that was never bound to be reclaimed.
+	case now.Status.Phase != corev1.VolumeReleased:
+		// Nobody expects a static PV that was never bound to be reclaimed.
 		return false
 	case c.pvFinalizers.Denied():
 		// No PV has the finalizer then, so each deletion by another replica would look like a leak.
@@ -127,7 +128,8 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 	return c.reader.Node == "" || creator == "" || creator == c.reader.Node
 }
 
-// reportVanished reports the volumes that PVs of that name have left behind. No attempt may be running for it.
+// reportVanished tells the administrator to look for the volumes that PVs of that name have left
+// behind, unless another PV takes care of the data. No deletion attempt may be running for that name.
 func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)

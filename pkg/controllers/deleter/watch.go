@@ -15,16 +15,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file has the event handlers, which fill the queues.
+// This file has the informer event handlers, which fill the workqueues. In each of them, old is nil
+// for a new object, and now is nil for a deleted one. A twin of a PersistentVolume (PV) is another one
+// with the same handle or directory.
 
-// onPV queues a PersistentVolume of this driver that has to be deleted or changed, and those that wait for it. In node
-// deployment it skips volumes of other nodes.
+// onPV queues a PV of this driver that has to be deleted or changed, and the PVs that wait for it.
+// With --node-deployment, it doesn't queue the deletions of other nodes.
 func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	c.followUnprotected(old, now)
 	retainedBefore := old != nil && guard.Retains(old)
 	if now != nil && guard.Retains(now) && !retainedBefore {
 		c.onRetained(now)
 	}
+
 	isResync := old == now
 	if !isResync {
 		c.notifyWorker(cmp.Or(now, old).UID)
@@ -35,7 +38,9 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 		c.holders.Forget(c.reader.VolumeOf(old))
 		return
 	}
-	if c.reader.HandleOf(now) != "" { // Also if another provisioner deletes it, it may be the twin of one of ours.
+
+	if c.reader.HandleOf(now) != "" {
+		// Even a PV that another provisioner deletes may be the twin of one of ours.
 		c.noteRelease(old, now)
 	}
 	if !c.settings.OursPV(now) {
@@ -45,6 +50,7 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	if !volume.ShouldDelete(now) {
 		return
 	}
+
 	s := c.states.get(now.UID)
 	hasNextAttempt := isResync && (s.backingOff || s.standing == delayed)
 	if !hasNextAttempt && !c.reader.OnOtherNode(now) {
@@ -52,24 +58,27 @@ func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
 	}
 }
 
-// noteRelease starts the state of a PersistentVolume that is newly released. old is nil if this process has not seen
-// the object before.
+// noteRelease updates the state of a PV that is newly released, or that is no longer to be deleted.
 func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	wasReleased := old != nil && volume.ShouldDelete(old)
 	switch {
 	case !volume.ShouldDelete(now):
-		if wasReleased { // It has a claim again, or Retain, so its twins can count on it.
+		if wasReleased { // It is claimed again or has Retain, so its twins can rely on it.
 			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
 		}
-		// If a claim creates an erased volume again, the provisioner must still know that this PV won't delete it.
+		// If a PVC creates an erased volume again, the provisioner must still know that this PV won't
+		// delete it.
 		if wasReleased && !c.deletions.HasErased(now.UID) {
 			c.deletions.Forget(now.UID)
 		}
 		return
 	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:
+		// This release has been seen before.
 		return
 	}
-	// An earlier process cannot be deleting a volume that is released only now. Without workers, none is ever deleted.
+
+	// An earlier process can't be deleting a volume that was released only now. And without workers,
+	// no volume is ever deleted.
 	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
 		c.deletions.Idle(now.UID)
 	}
@@ -80,14 +89,15 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 	})
 }
 
-// wasReleasedSinceStart reports whether the release that an update of pv shows has happened while this process was at
-// work. The cache of a new leader may be behind. It then gets older releases as updates too, so their time must tell.
+// wasReleasedSinceStart reports whether pv, whose release came as an update, was released after Run
+// began. A new leader's cache may be behind and get older releases as updates, so then the time decides.
 func (c *Controller) wasReleasedSinceStart(pv *corev1.PersistentVolume) bool {
 	released := pv.Status.LastPhaseTransitionTime
 	return c.caughtUpAtStart || (released != nil && released.After(c.startedAt))
 }
 
-// onRetained queues the released twins of pv at once: at the end of their delay or backoff, pv might be gone already.
+// onRetained handles a PV that has got the reclaim policy Retain. It queues the released twins at
+// once, because pv might be gone by the end of their delay or backoff.
 func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 	v := c.reader.VolumeOf(pv)
 	c.holders.Reconsider(v)
@@ -110,17 +120,19 @@ func (c *Controller) watchClasses(ctx context.Context) error {
 	return err
 }
 
-// onClass gives the PersistentVolumes of a class its delete delay, and queues the released ones if that has changed.
+// onClass passes a changed delete delay of a class on to its PVs, and queues the released ones.
 func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 	name := cmp.Or(old, now).Name
 	if now == nil {
 		c.metrics.labels.ForgetClass(name)
 	}
-	was, had := delay.OfClass(old)
-	is, has := delay.OfClass(now)
-	if was == is && had == has {
+
+	oldDelay, hadDelay := delay.OfClass(old)
+	newDelay, hasDelay := delay.OfClass(now)
+	if oldDelay == newDelay && hadDelay == hasDelay {
 		return
 	}
+
 	if now != nil {
 		c.protector.OnClass(now)
 	}
@@ -133,7 +145,7 @@ func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 	}
 }
 
-// onClaim queues a released PersistentVolume when a claim that asks for it by name comes or goes.
+// onClaim queues a released PV when a PVC that names it in volumeName is created or deleted.
 func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	claim := cmp.Or(now, old)
 	if isUpdate := old != nil && now != nil; isUpdate || claim.Spec.VolumeName == "" {
@@ -154,13 +166,14 @@ func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
 	}
 }
 
-// queueWithTwins queues pv, and the volumes that wait because it is held.
+// queueWithTwins queues pv, and the twins that wait for it.
 func (c *Controller) queueWithTwins(pv *corev1.PersistentVolume) {
 	c.queueWaitingFor(pv.UID)
 	c.queue.Add(pv.Name)
 }
 
-// queueWaitingFor queues the PersistentVolumes that wait for a twin, or for the operation of a claim, with that UID.
+// queueWaitingFor queues the PVs that wait for the twin with that UID, or for the provisioning of that
+// PVC.
 func (c *Controller) queueWaitingFor(object types.UID) {
 	c.queueAll(c.states.takeWaiting(wakeUps{awaited: object}))
 }

@@ -17,11 +17,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// A PV is annotated with its class's delete delay, so that the delay outlasts the class: a chart removes
-// claims and class together. Until the annotation is written, this process remembers it as a promise.
+// A delete delay keeps a released volume for a while. It is copied from the StorageClass to each
+// PersistentVolume (PV), so that it outlasts the class: a Helm chart removes PVCs and class together.
+// Until the annotation is written, this process remembers it as a promise.
 
-// annotations are the values that a PersistentVolume still has to get; empty for none.
-type annotations struct{ delay, directory string }
+// annotations are the values that still have to be written to a PV. An empty one needs no write.
+type annotations struct {
+	delay     string
+	directory string
+}
 
 // RememberClass makes the delete delay of the class, which may be nil, count for pv even if the class
 // is deleted before pv is annotated.
@@ -29,17 +33,19 @@ func (p *Protector) RememberClass(pv *corev1.PersistentVolume, class *storagev1.
 	p.promise(pv, class)
 }
 
-// promise remembers and returns what pv lacks of the class, which is nil if it is gone.
+// promise remembers and returns the annotations that pv lacks. class is nil if it is gone.
 func (p *Protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
 	return p.states.update(pv.UID, pv.Name, func(s *state) {
 		s.promised = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
-		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // The instance of that node writes them.
+		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // That node's sidecar writes them.
 			s.promised = annotations{}
 		}
 	}).promised
 }
 
-// confirmDelay notes that no earlier release has kept pv because of the delay that applies now.
+// confirmDelay lets the PV's current delay count even if it is in days. The caller knows that no older
+// version of the sidecar has kept the volume because it took that value for invalid (see
+// delay.PredatesDays).
 func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
 	// A value in hours needs no confirmation. It must not replace that of the days from which it was
 	// converted, because a worker may still be judging that version of the PV.
@@ -49,58 +55,64 @@ func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
 	}
 }
 
-// missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the previous result.
+// missingAnnotations returns the annotations that pv lacks. class is nil if it is gone, and known has
+// the previous result.
 func missingAnnotations(
-	s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, known state, seen seenDelays,
+	settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass,
+	known state, seen seenDelays,
 ) (missing annotations) {
 	if pv.DeletionTimestamp != nil { // No delay applies to it.
 		return annotations{}
 	}
-	has := pv.Annotations[wellknown.AnnDeleteDelay]
-	// An annotation in hours would end the protection of a volume that an earlier release has kept.
+
+	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
+	// Converting the days to hours would end the protection of a volume that an older version has kept.
 	if current := known.applyTo(pv, class); !delay.PredatesDays(current, class) {
-		if wanted := wantedDelay(current, class, seen); wanted != has && !isSameDelay(has, wanted) {
+		if wanted := wantedDelay(current, class, seen); wanted != onPV && !isSameDelay(onPV, wanted) {
 			missing.delay = wanted
 		}
 	}
-	// Only a volume with a delay needs its directory, and only one that was provisioned has it from the class.
-	hasDelay := s.DeleteDelay > 0 || isLonger(has, "") || isLonger(missing.delay, "")
+
+	// Only a volume with a delay needs its directory, and only a provisioned one got that from the class.
+	hasDelay := settings.DeleteDelay > 0 || isLonger(onPV, "") || isLonger(missing.delay, "")
 	_, provisioned := pv.Annotations[wellknown.AnnProvisionedBy]
 	if hasDelay && provisioned && pv.Annotations[wellknown.AnnDirectory] == "" {
-		missing.directory = cmp.Or(known.promised.directory, directoryByClass(s, pv, class))
+		missing.directory = cmp.Or(known.promised.directory, directoryByClass(settings, pv, class))
 	}
 	return missing
 }
 
 // wantedDelay returns the value that the annotation of pv should have.
 func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen seenDelays) string {
-	has := pv.Annotations[wellknown.AnnDeleteDelay]
+	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
 	isReleased := volume.ShouldDelete(pv)
 	ofClass, annotated := delay.OfClass(class)
+
 	var followsClass bool
 	switch {
 	case !annotated:
-		// A released volume keeps even a withdrawn value, because nothing that merely goes missing permits a deletion.
-		if !isReleased && seen.wasWithdrawn(has, class) {
+		// A released volume keeps even a withdrawn value, because a missing setting must not permit a
+		// deletion.
+		if !isReleased && seen.wasWithdrawn(onPV, class) {
 			return "0"
 		}
 	case !delay.IsValid(ofClass):
-		// Without any annotation, the volume would be deleted at once when a chart removes class and claim together.
-		followsClass = lengthOf(has) == 0
+		// Without an annotation, the volume would be deleted at once if class and PVC go together.
+		followsClass = lengthOf(onPV) == 0
 	case isReleased:
 		// The class decides. If it says 0, the annotation stays, to show that the volume has had a delay.
 		followsClass = lengthOf(ofClass) > 0
 	default:
 		// A longer delay that the class never had is the volume's own, and survives.
-		followsClass = !isLonger(has, ofClass) || !delay.IsValid(has) || seen.includes(has)
+		followsClass = !isLonger(onPV, ofClass) || !delay.IsValid(onPV) || seen.includes(onPV)
 	}
 	if followsClass {
 		return delay.InHours(ofClass)
 	}
-	return has
+	return onPV
 }
 
-// directoryByClass returns the annotation that pv would get if it were provisioned today; empty for none.
+// directoryByClass returns the directory annotation that pv would get if it were provisioned now, or "".
 func directoryByClass(s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass) string {
 	ref := pv.Spec.ClaimRef
 	if class == nil || ref == nil || directory.Annotation(class.Parameters) == "" {
@@ -114,7 +126,7 @@ func directoryByClass(s provisioning.Settings, pv *corev1.PersistentVolume, clas
 	return directory.Annotation(parameters)
 }
 
-// lengthOf returns how long the value of the annotation keeps a volume. One that is no duration keeps it for ever.
+// lengthOf returns how long a value of the annotation keeps a volume. An invalid value keeps it forever.
 func lengthOf(value string) time.Duration {
 	length, err := delay.Parse(cmp.Or(value, "0"))
 	if err != nil {
@@ -125,18 +137,18 @@ func lengthOf(value string) time.Duration {
 
 func isLonger(value, other string) bool { return lengthOf(value) > lengthOf(other) }
 
-// isSameDelay reports whether the annotation of a PersistentVolume says the same as wanted, also to an earlier release.
+// isSameDelay reports whether a PV's annotation means the same as wanted, to older versions too.
 func isSameDelay(has, wanted string) bool {
 	return lengthOf(has) == lengthOf(wanted) && !delay.InDays(has)
 }
 
-// applyTo returns pv as it will be when its annotations are written; pv itself if it lacks none. A shorter delay counts only
-// once it is written.
+// applyTo returns pv as it will be once its annotations are written, or pv itself if it lacks none. A
+// shorter delay counts only once it is written.
 func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
-	has := pv.Annotations[wellknown.AnnDeleteDelay]
-	value := has
-	if has == s.confirmedDelay && delay.PredatesDays(pv, class) {
-		if !delay.InDays(has) { // Then the class has the days, and they replace an invalid annotation.
+	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
+	value := onPV
+	if onPV == s.confirmedDelay && delay.PredatesDays(pv, class) {
+		if !delay.InDays(onPV) { // Then the class has the days, and they replace an invalid annotation.
 			value, _ = delay.OfClass(class)
 		}
 		value = delay.InHours(value)
@@ -144,7 +156,8 @@ func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClas
 	if isLonger(s.promised.delay, value) {
 		value = s.promised.delay
 	}
-	if value != has {
+
+	if value != onPV {
 		pv = withAnnotation(pv, wellknown.AnnDeleteDelay, value)
 	}
 	if s.promised.directory != "" && pv.Annotations[wellknown.AnnDirectory] == "" {

@@ -25,21 +25,23 @@ import (
 // eventTTL is how long the API server keeps an event by default.
 const eventTTL = time.Hour
 
-// announceDelay records when the volume will be deleted, unless an earlier process has. It is silent about a release
-// that is older than any event can be: a restart would else cost a request for each volume that waits.
+// announceDelay records the event that says when the delete delay of a released PersistentVolume (PV)
+// ends, unless an earlier process has done so. It skips a PV that was found released for longer than
+// eventTTL, or each restart would cost a request for every waiting volume.
 func (p *Protector) announceDelay(
 	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, event provisioning.Event,
 ) {
-	s := p.states.get(pv.UID)
+	before := p.states.get(pv.UID)
 	// The handler of the class can queue the PV before OnRelease has run, which would forget the
 	// announcement. OnDelayed queues it again after that.
-	if s.releaseSeen.IsZero() || s.announced == event.Message {
+	if before.releaseSeen.IsZero() || before.announced == event.Message {
 		return
 	}
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
-	if s.foundReleased && s.announced == "" && !wait.FromSeen {
+
+	if before.foundReleased && before.announced == "" && !wait.FromSeen {
 		released := p.ReleasedAt(pv).Add(p.postponement(pv, time.Now()))
-		if s.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
+		if before.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
 			return
 		}
 	}
@@ -47,7 +49,8 @@ func (p *Protector) announceDelay(
 	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }
 
-// earlierEvents has the events about waiting deletions that existed at the first call of has. Safe for concurrent use.
+// earlierEvents holds the events about waiting deletions that existed when has was first called. It is
+// safe for concurrent use.
 type earlierEvents struct {
 	list  sync.Once
 	found map[sentEvent]bool
@@ -58,7 +61,8 @@ type sentEvent struct {
 	message string
 }
 
-// has returns false if the events cannot be listed: a repeated event does no harm.
+// has reports whether the PV already had the event. If the list fails, it may wrongly return false,
+// which only repeats an event.
 func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv types.UID, event provisioning.Event) bool {
 	e.list.Do(func() {
 		e.found = map[sentEvent]bool{}
@@ -77,8 +81,8 @@ func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv
 	return e.found[sentEvent{pv, event.Message}]
 }
 
-// warnOfLostDelay tells a claim once that its PersistentVolume is being deleted, as after Argo CD has pruned it.
-// Nothing else would show that the delay is gone until the data is.
+// warnOfLostDelay warns a PVC once that its PV is being deleted, for example because Argo CD has
+// pruned it. That cancels the delete delay, and nothing else would show this until the data is gone.
 func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	ref := pv.Spec.ClaimRef
 	isBound := pv.Status.Phase == corev1.VolumeBound && ref != nil
@@ -89,6 +93,7 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 	if lost := p.delayOf(delay.AsReleased(pv), class); lost.Duration == 0 && lost.Err == nil {
 		return
 	}
+
 	var isRepeat bool
 	p.states.update(pv.UID, pv.Name, func(s *state) {
 		isRepeat = s.lostDelayReported
@@ -97,7 +102,9 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 	if isRepeat {
 		return
 	}
-	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID}}
+	claim := &corev1.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID},
+	}
 	p.events.Record(claim, eventDelayLost(pv))
 	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
 }
@@ -105,9 +112,10 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 func eventDelayLost(pv *corev1.PersistentVolume) provisioning.Event {
 	advice := retention.RepairHazard(pv, nil)
 	if advice == "" {
-		advice = "To keep the data in the storage system, an administrator can run: " + hint.Command(remedy.Retain(pv.Name)) +
-			". For the next step, run: " + hint.Plugin("explain pv/%s", pv.Name)
+		advice = "To keep the data in the storage system, an administrator can run: " +
+			hint.Command(remedy.Retain(pv.Name)) + ". For the next step, run: " + hint.Plugin("explain pv/%s", pv.Name)
 	}
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
-		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. %s", pv.Name, advice)}
+		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. %s",
+		pv.Name, advice)}
 }

@@ -16,25 +16,31 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
+// kube-controller-manager may poll each released PersistentVolume (PV) that waits for its delete delay.
+// This file warns when there are so many that it could slow down the binding of PVCs.
+
 const (
-	// backlogPause is the least time between two counts of the waiting volumes. backlogRecheck is the most while there
-	// are many, because a claim with an old name or an upgrade of Kubernetes changes what they cost.
-	backlogPause   = time.Second
+	// backlogPause is the shortest time between two counts of the waiting volumes.
+	backlogPause = time.Second
+	// backlogRecheck is the longest time between two counts while many volumes wait, because a PVC
+	// with an old name or an upgrade of Kubernetes changes which of them are polled.
 	backlogRecheck = time.Minute
-	// backlogRepeat is when the version of Kubernetes is read again, and the warning on the pod is repeated before it expires.
+	// backlogRepeat is how often the version of Kubernetes is reread, and the pod's Warning is renewed.
 	backlogRepeat = eventTTL / 2
 )
 
 // backlog is what is known about the load that waiting volumes put on kube-controller-manager.
 type backlog struct {
 	changed chan struct{}
-	server  atomic.Pointer[version.Version] // nil while it is unknown
-	// Only watchBacklog uses these times.
-	askServerAt, warnPodAt time.Time
+	// server is the version of Kubernetes, or nil while that is unknown.
+	server atomic.Pointer[version.Version]
+	// These are the earliest times for the next read and the next Warning. Only watchBacklog uses them.
+	askServerAt time.Time
+	warnPodAt   time.Time
 }
 
-// grown says that a volume waits for its delete delay. It does not block.
-func (b *backlog) grown() {
+// requestCount asks watchBacklog to count the waiting volumes again. It doesn't block.
+func (b *backlog) requestCount() {
 	select {
 	case b.changed <- struct{}{}:
 	default:
@@ -51,6 +57,7 @@ func (p *Protector) watchBacklog(ctx context.Context) {
 		case <-p.backlog.changed:
 		case <-recheck:
 		}
+
 		p.readServerVersion(ctx)
 		waiting := p.inDelay()
 		recheck = nil
@@ -72,20 +79,22 @@ func (p *Protector) readServerVersion(ctx context.Context) {
 	p.backlog.askServerAt = time.Now().Add(backlogRecheck)
 	ctx, cancel := context.WithTimeout(ctx, backlogRecheck)
 	defer cancel()
+
 	var server *version.Version
 	info, err := discovery.ToServerVersionInterfaceWithContext(p.background.Discovery()).ServerVersionWithContext(ctx)
 	if err == nil {
 		server, err = version.ParseGeneric(info.GitVersion)
 	}
 	if err != nil {
-		klog.FromContext(ctx).V(2).Info("Cannot read the version of Kubernetes, assuming that each waiting volume costs it requests", "err", err)
+		klog.FromContext(ctx).V(2).Info(
+			"Cannot read the version of Kubernetes, assuming that each waiting volume costs it requests", "err", err)
 		return
 	}
 	p.backlog.server.Store(server)
 	p.backlog.askServerAt = time.Now().Add(backlogRepeat)
 }
 
-// inDelay returns the PersistentVolumes of this driver that wait for their delete delay, also those of other nodes.
+// inDelay returns this driver's PVs that wait for their delete delay, including those of other nodes.
 func (p *Protector) inDelay() (waiting []*corev1.PersistentVolume) {
 	for _, name := range p.undeleted() {
 		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.IsInDelay(pv) {
@@ -95,7 +104,7 @@ func (p *Protector) inDelay() (waiting []*corev1.PersistentVolume) {
 	return waiting
 }
 
-// polled returns those of the waiting PersistentVolumes that cost kube-controller-manager requests. It changes waiting.
+// polled filters waiting in place, and returns the PVs that kube-controller-manager polls.
 func (p *Protector) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	server := p.backlog.server.Load()
 	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
@@ -103,7 +112,8 @@ func (p *Protector) polled(waiting []*corev1.PersistentVolume) []*corev1.Persist
 	})
 }
 
-// CountPolled counts for the gauge. In node deployment each node counts its own volumes, so that the sum is right.
+// CountPolled returns the number of polled PVs for the gauge. With --node-deployment, each node counts
+// only its own, so that the sum is right.
 func (p *Protector) CountPolled() float64 {
 	return float64(len(slices.DeleteFunc(p.polled(p.inDelay()), p.reader.OnOtherNode)))
 }
@@ -114,17 +124,29 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 		p.backlog.warnPodAt = time.Time{}
 		return
 	}
-	event := provisioning.Event{Type: corev1.EventTypeWarning, Reason: "TooManyDelayedVolumes", FromProvisioner: true,
-		Message: "Too many delayed deletions: " + guard.TooManyPolled(len(polled))}
-	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int { return p.ReleasedAt(a).Compare(p.ReleasedAt(b)) })
+
+	event := provisioning.Event{
+		Type:            corev1.EventTypeWarning,
+		Reason:          "TooManyDelayedVolumes",
+		FromProvisioner: true,
+		Message:         "Too many delayed deletions: " + guard.TooManyPolled(len(polled)),
+	}
+
+	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int {
+		return p.ReleasedAt(a).Compare(p.ReleasedAt(b))
+	})
 	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], p.reader.OnOtherNode)
 	if len(surplus) > 0 && !time.Now().Before(p.backlog.warnPodAt) {
 		p.backlog.warnPodAt = time.Now().Add(backlogRepeat)
-		klog.FromContext(ctx).Error(nil, "Too many volumes are waiting for their delete delay", "volumes", len(polled), "advice", guard.PolledAdvice)
+		klog.FromContext(ctx).Error(nil, "Too many volumes are waiting for their delete delay",
+			"volumes", len(polled), "advice", guard.PolledAdvice)
 		if pod := p.pod; pod != nil {
-			p.events.Record(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID}}, event)
+			p.events.Record(&corev1.Pod{
+				ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
+			}, event)
 		}
 	}
+
 	for _, pv := range surplus {
 		// An old release gets no event, or each restart would cost a request for each volume that waits.
 		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.ReleasedAt(pv)) < eventTTL {

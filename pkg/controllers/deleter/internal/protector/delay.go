@@ -17,7 +17,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file says which delete delay applies to a PV, and from when it counts.
+// This file says which delete delay applies to a PersistentVolume (PV), and from when it counts. The
+// delay is how long a released volume is kept before DeleteVolume is called.
 
 // AddDelay completes the facts about a released volume with its delete delay. Annotations that the
 // PV still has to get count as if it had them.
@@ -32,7 +33,7 @@ func (p *Protector) AddDelay(f *guard.Facts) {
 	f.Postponement = p.postponement(pv, f.Now)
 }
 
-// classOf returns the cached StorageClass of pv; nil for none.
+// classOf returns the cached StorageClass of pv, or nil if there is none.
 func (p *Protector) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass {
 	return p.cache.Class(storagehelpers.GetPersistentVolumeClass(pv))
 }
@@ -48,18 +49,19 @@ func (p *Protector) IsInDelay(pv *corev1.PersistentVolume) bool {
 	return p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
 }
 
-// postponement returns how much later the waits of pv end, because the local clock is ahead of the API server's.
+// postponement returns how much later the waits of pv end because the local clock is ahead of the API
+// server's.
 func (p *Protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
 	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }
 
-// correctedNow returns the current time for comparisons with the release of pv and with the end of its delay.
+// correctedNow returns the time to compare with the release of pv and with the end of its delay.
 func (p *Protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
 	now := time.Now()
 	return now.Add(-p.postponement(pv, now))
 }
 
-// ReleasedAt returns when pv was released or, if it does not tell, when this process saw that.
+// ReleasedAt returns when pv was released or, if its status doesn't say, when this process saw that.
 func (p *Protector) ReleasedAt(pv *corev1.PersistentVolume) time.Time {
 	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
 		return at.Time
@@ -67,19 +69,20 @@ func (p *Protector) ReleasedAt(pv *corev1.PersistentVolume) time.Time {
 	return cmp.Or(p.states.get(pv.UID).releaseSeen, time.Now())
 }
 
-// LiveClass reads the StorageClass of pv from the API server; nil if there is none. Without the right to get it, the
-// cache counts.
+// LiveClass reads the StorageClass of pv from the API server, and returns nil if there is none. If
+// that read is forbidden, it returns the cached class.
 func (p *Protector) LiveClass(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	name := storagehelpers.GetPersistentVolumeClass(pv)
 	if name == "" {
-		return nil, nil //nolint:nilnil // there is none
+		return nil, nil //nolint:nilnil // The PV has no class.
 	}
+
 	class, err := p.classReads.Do(name, func() (*storagev1.StorageClass, error) {
 		return cmp.Or(p.reader.DeletionClient, p.client).StorageV1().StorageClasses().Get(ctx, name, metav1.GetOptions{})
 	})
 	switch {
 	case apierrors.IsNotFound(err):
-		return nil, nil //nolint:nilnil // there is none
+		return nil, nil //nolint:nilnil // The class doesn't exist.
 	case apierrors.IsForbidden(err):
 		return p.cache.Class(name), nil
 	}

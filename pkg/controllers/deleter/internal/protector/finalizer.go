@@ -19,26 +19,34 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// changeFinalizer returns the result for the key, and why the finalizer is unchanged, which is already reported.
-// The same request writes the annotations.
+// changeFinalizer adds or removes the sidecar's finalizer on a PersistentVolume (PV), and writes the
+// missing annotations in the same request. It returns the result for the workqueue, and the error of
+// the request, which the caller needn't report.
 func (p *Protector) changeFinalizer(
 	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations,
 ) (loop.Result, error) {
 	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
 	patch := cluster.FinalizerPatch{
-		PV: pv.Name, UID: pv.UID, ResourceVersion: pv.ResourceVersion, DeleteDelay: missing.delay, Directory: missing.directory,
+		PV:              pv.Name,
+		UID:             pv.UID,
+		ResourceVersion: pv.ResourceVersion,
+		DeleteDelay:     missing.delay,
+		Directory:       missing.directory,
 	}
 	if change != volume.KeepFinalizer {
 		patch.Finalizer = wellknown.FinalizerPV
 		patch.Remove = change == volume.RemoveFinalizer
 	}
 	client := p.background
-	if missing != (annotations{}) { // Until they are written, a restart can lose them, so they take the faster client.
+	if missing != (annotations{}) {
+		// A restart can lose annotations that aren't written yet, so they take the faster client.
 		client = p.client
 	}
-	isErased := p.isErased(pv.UID) // The deleter forgets that as soon as the write has removed the PV.
+
+	// This is read first, because the deleter forgets it as soon as the write has removed the PV.
+	isErased := p.isErased(pv.UID)
 	err := p.pvFinalizers.Write(ctx, client, patch)
-	deleted := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
+	unblocksDeletion := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
 	switch {
 	case errors.Is(err, cluster.ErrGone):
 		return loop.Done(), err
@@ -46,9 +54,9 @@ func (p *Protector) changeFinalizer(
 		reported := p.states.get(pv.UID).denialReported
 		p.states.update(pv.UID, pv.Name, func(s *state) {
 			s.finalizerDenied = true
-			s.denialReported = reported || deleted
+			s.denialReported = reported || unblocksDeletion
 		})
-		if deleted && !reported {
+		if unblocksDeletion && !reported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 		}
@@ -58,24 +66,25 @@ func (p *Protector) changeFinalizer(
 		return loop.Requeue(), err
 	case err != nil:
 		logger.Error(err, "Cannot change the finalizer, trying again")
-		if deleted && apierr.Answered(err) { // Nothing else would tell why the PV stays Terminating.
+		if unblocksDeletion && apierr.Answered(err) { // Nothing else would tell why the PV stays Terminating.
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 		}
 		return loop.Requeue(), err
 	}
+
 	if p.states.get(pv.UID).finalizerDenied {
 		p.states.update(pv.UID, pv.Name, func(s *state) { s.finalizerDenied = false })
 	}
 	logger.V(2).Info("Changed the finalizer")
-	if deleted && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !isErased {
+	if unblocksDeletion && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !isErased {
 		p.reportUnbound(ctx, pv)
 	}
 	return loop.Done(), nil
 }
 
-// recordCleared reports whether a PersistentVolume may lose the finalizer as far as operations are concerned. One that
-// was changed to Retain must outlive the record of its creation, from which a later process would save it again, with
-// Delete.
+// recordCleared reports whether the Lease that records a PV's creation lets it lose the finalizer. A
+// PV that was changed to Retain must outlive that record, or a later process would create it again
+// with Delete.
 func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
@@ -84,6 +93,7 @@ func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolum
 	if err == nil {
 		return true
 	}
+
 	logger.V(2).Info("The finalizer stays for now", "err", err)
 	const usualWait = 5 * time.Second
 	if pv.DeletionTimestamp != nil && time.Since(pv.DeletionTimestamp.Time) > usualWait {
@@ -92,11 +102,13 @@ func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolum
 	return false
 }
 
-// reportUnbound reports a volume whose PersistentVolume is deleted without a claim.
+// reportUnbound tells the administrator to look for the volume of an unbound PV that was deleted,
+// unless a Bound PV has the same data.
 func (p *Protector) reportUnbound(ctx context.Context, pv *corev1.PersistentVolume) {
 	v := p.reader.VolumeOf(pv)
 	if holder, found := guard.BoundHolder(v, p.reader.Sharing(v)); found {
-		klog.FromContext(ctx).Info("Removed the PersistentVolume without its volume", "reason", "PersistentVolume "+holder.Name+" has its data")
+		klog.FromContext(ctx).Info("Removed the PersistentVolume without its volume",
+			"reason", "PersistentVolume "+holder.Name+" has its data")
 		return
 	}
 

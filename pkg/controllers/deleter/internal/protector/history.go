@@ -10,15 +10,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 )
 
-// delayHistory has the delete delays that this process has seen on each class. They tell an inherited delay from one that
-// somebody has given to one volume. It outlasts a class, because that is edited by creating it again. The zero value is
-// empty. Safe for concurrent use.
+// delayHistory holds the values of the delete delay annotation that this process has seen on each
+// StorageClass. They distinguish a delay that a PV has inherited from one that somebody has set on it.
+// The history outlasts a class, because a class is often edited by recreating it. The zero value is
+// empty, and it is safe for concurrent use.
 type delayHistory struct {
 	mu      sync.Mutex
 	byClass map[string]seenDelays
 }
 
-// seenDelays are the distinct values that the classes of one name have had, the latest last. They are read-only.
+// seenDelays are the distinct values that the classes of one name have had, oldest first. They are
+// read-only.
 type seenDelays []seenDelay
 
 type seenDelay struct {
@@ -37,6 +39,7 @@ func (h *delayHistory) add(class *storagev1.StorageClass) (isCorrection bool) {
 	if h.byClass == nil {
 		h.byClass = map[string]seenDelays{}
 	}
+
 	before := h.byClass[class.Name]
 	others := slices.DeleteFunc(slices.Clone(before), func(seen seenDelay) bool { return seen.value == value })
 	h.byClass[class.Name] = append(others, seenDelay{value, class.UID})
@@ -58,8 +61,8 @@ func (s seenDelays) includes(value string) bool {
 	return slices.ContainsFunc(s, func(seen seenDelay) bool { return lengthOf(seen.value) == lengthOf(value) })
 }
 
-// wasWithdrawn reports whether the value is an invalid one that this very class has had. A class that an operator
-// program has created again, without the annotation, has withdrawn nothing.
+// wasWithdrawn reports whether the value is an invalid one that this very class object has had. A
+// class that an operator has recreated without the annotation has another UID, and has withdrawn nothing.
 func (s seenDelays) wasWithdrawn(value string, class *storagev1.StorageClass) bool {
 	return class != nil && slices.Contains(s, seenDelay{value, class.UID}) && !delay.IsValid(value)
 }

@@ -18,12 +18,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// finalizerWorkers is the number of workers that change finalizers of existing PersistentVolumes.
+// finalizerWorkers is the number of workers that patch the finalizer of PersistentVolumes (PVs).
 const finalizerWorkers = 2
 
-// Provisioner is the part of the provisioner that the removal of a finalizer concerns.
+// Provisioner is what the Protector needs from the provisioner when it removes a finalizer.
 type Provisioner interface {
-	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
+	// Retain returns an error while a Lease may record a CreateVolume call from which a later process
+	// would delete the volume of pv.
 	Retain(pv *corev1.PersistentVolume) error
 	// ReportPV tells the administrator to look for the volume of pv.
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
@@ -37,12 +38,12 @@ type Config struct {
 	Undeleted func() []string
 	// IsErased reports whether this process has deleted the volume of a PV.
 	IsErased func(pv types.UID) bool
-	// Pod is that of this process. It gets a warning while too many volumes wait for their delete delay.
+	// Pod is the sidecar's own pod. It gets a Warning while too many volumes wait for a delete delay.
 	Pod *corev1.ObjectReference
 }
 
-// Protector keeps the finalizer and the delete delay of PVs up to date. It has its own workers, so
-// that it does not delay deletions.
+// Protector keeps the finalizer of PVs up to date, and the annotation with their delete delay, which
+// is how long a released volume is kept. It has its own workers, so that it doesn't slow down deletions.
 type Protector struct {
 	reader       *lookup.Reader
 	cache        lookup.Cache
@@ -54,9 +55,9 @@ type Protector struct {
 	provisioner  Provisioner
 	undeleted    func() []string
 	isErased     func(pv types.UID) bool
-	pod          *corev1.ObjectReference // nil if it is not known
+	pod          *corev1.ObjectReference // It is nil if the pod is unknown.
 
-	queue         *loop.Loop[string] // names of PersistentVolumes
+	queue         *loop.Loop[string] // The keys are the names of PVs.
 	states        states
 	classReads    sharedread.Group[*storagev1.StorageClass]
 	history       delayHistory
@@ -82,13 +83,17 @@ func New(cfg Config) (p *Protector, err error) {
 		backlog:      backlog{changed: make(chan struct{}, 1)},
 	}
 	p.queue, err = loop.New(loop.Config[string]{
-		Name: "pvfinalizers", Workers: finalizerWorkers, RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
-		Flow: p.phaseFlowOf,
+		Name:       "pvfinalizers",
+		Workers:    finalizerWorkers,
+		RetryStart: cfg.RetryStart,
+		RetryMax:   cfg.RetryMax,
+		Flow:       p.phaseFlowOf,
 	})
 	return p, err
 }
 
-// phaseFlowOf lets released PersistentVolumes take turns with the bound ones, of which thousands may need a patch at once.
+// phaseFlowOf groups the queue by phase, so that released PVs take turns with the bound ones, of which
+// thousands may need a patch at once.
 func (p *Protector) phaseFlowOf(name string) (flow loop.Flow) {
 	if pv := p.cache.PV(name); pv != nil {
 		flow.Class = string(pv.Status.Phase)
@@ -96,7 +101,7 @@ func (p *Protector) phaseFlowOf(name string) (flow loop.Flow) {
 	return flow
 }
 
-// Run works until ctx ends. That cancels its requests, which the next process repeats.
+// Run processes the queue until ctx is canceled. The next process repeats the requests that this cancels.
 func (p *Protector) Run(ctx context.Context) {
 	var watcher sync.WaitGroup
 	watcher.Go(func() { loop.Restart(ctx, "delayed volumes", p.watchBacklog) })

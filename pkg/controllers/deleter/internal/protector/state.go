@@ -8,28 +8,30 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// state is what the protector remembers about one PV.
+// state is what the protector remembers about the finalizer and the delete delay of one PV.
 type state struct {
 	pvName string
 	release
 
-	// promised are the annotations that the PersistentVolume still has to get.
+	// promised are the annotations that still have to be written to the PV.
 	promised annotations
-	// confirmedDelay is a value of its delay that counts although delay.PredatesDays, because this process has seen the
-	// release, or a change of that value or of the class's.
+	// confirmedDelay is a value of the PV's delay annotation that counts despite delay.PredatesDays,
+	// because this process has seen the release, or a change of that value or of the class's.
 	confirmedDelay string
-	// lostDelayReported is set once an event tells the claim that its PersistentVolume is being deleted.
+	// lostDelayReported is set once an event has told the PVC that its PV is being deleted.
 	lostDelayReported bool
 
-	// finalizerDenied is set while a missing permission prevents the protector from changing the object. denialReported
-	// is set once an event says so.
-	finalizerDenied, denialReported bool
+	// finalizerDenied is set while the sidecar lacks the permission to change the PV.
+	finalizerDenied bool
+	// denialReported is set once an event has said so.
+	denialReported bool
 }
 
-// release is the part of the state that begins anew when the PV is released again.
+// release is the part of the state that is reset when the PV is released again.
 type release struct {
-	// releaseSeen is when this process saw the release. foundReleased is set if it never saw the object before that.
-	releaseSeen   time.Time
+	// releaseSeen is when this process saw the release.
+	releaseSeen time.Time
+	// foundReleased is set if the PV was already released when this process first saw it.
 	foundReleased bool
 	// announced is the message of the last event about the end of the delay.
 	announced string
@@ -56,7 +58,8 @@ func (s *states) update(uid types.UID, pvName string, change func(*state)) state
 	changed := s.byUID[uid]
 	changed.pvName = pvName
 	change(&changed)
-	if changed == (state{pvName: pvName}) { // Most bound volumes have nothing to remember, and must cost no memory.
+	if changed == (state{pvName: pvName}) {
+		// Most bound volumes have nothing to remember, and must cost no memory.
 		delete(s.byUID, uid)
 	} else {
 		s.byUID[uid] = changed
@@ -70,7 +73,7 @@ func (s *states) forget(uid types.UID) {
 	delete(s.byUID, uid)
 }
 
-// where returns the names of the PVs for whose state match returns true, sorted.
+// where returns the sorted names of the PVs whose state matches.
 func (s *states) where(match func(state) bool) (pvNames []string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -22,8 +22,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// sync brings the PersistentVolume with that name up to date. Each request has the resource version of the cached object.
-// It fails if the object has changed, for instance its reclaim policy, and the next sync decides again.
+// sync brings the finalizer and the annotations of a PersistentVolume (PV) up to date. Each write
+// carries the cached resource version, so it fails if the PV has changed, for instance in its reclaim
+// policy, and the next sync decides again.
 func (p *Protector) sync(ctx context.Context, name string) loop.Result {
 	pv := p.cache.PV(name)
 	if pv == nil || !p.settings.OursPV(pv) {
@@ -31,26 +32,30 @@ func (p *Protector) sync(ctx context.Context, name string) loop.Result {
 	}
 	defer p.forgetDeleted(pv)
 	ctx = pvlog.NewContext(ctx, pv, p.reader.HandleOf(pv))
+
 	if next := p.protect(ctx, pv); next != loop.Done() {
 		return next
 	}
 	return p.removeStaleOptOut(ctx, pv)
 }
 
-// protect adds the finalizer or removes it, as volume.NeededFinalizerChange or the delete delay decides, and writes the
-// annotations.
+// protect adds or removes the finalizer, as volume.NeededFinalizerChange or the delete delay requires,
+// and writes the missing annotations.
 func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	class, err := p.classToFollow(ctx, pv)
 	if err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot read the delete delay of the StorageClass, trying again")
 		return loop.Requeue()
 	}
+
 	missing := p.promise(pv, class)
 	if wait := p.delayOf(pv, class); wait.Holds(p.correctedNow(pv)) {
 		return p.protectDelayed(ctx, pv, wait, missing)
 	}
+
 	change := volume.NeededFinalizerChange(pv)
-	needsAnnotations := missing != annotations{} && !volume.ShouldDelete(pv) // A volume that is due needs none any more.
+	// A released volume that no delay holds is about to be deleted, so it needs no annotations.
+	needsAnnotations := missing != annotations{} && !volume.ShouldDelete(pv)
 	switch {
 	case change == volume.KeepFinalizer && !needsAnnotations:
 		return loop.Done()
@@ -61,8 +66,8 @@ func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 	return next
 }
 
-// classToFollow returns the class of pv; nil for none. It asks the API server before a delay is shortened, because the
-// cached class may be older than a longer delay that an administrator has put on the PersistentVolume.
+// classToFollow returns the class of pv, or nil. It asks the API server before a delay is shortened,
+// because the cached class may be older than a longer delay that an administrator has put on the PV.
 func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	cached := p.classOf(pv)
 	wanted := p.promise(pv, cached).delay
@@ -72,13 +77,15 @@ func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolu
 	return cached, nil
 }
 
-// protectDelayed gives a PersistentVolume that waits for its delete delay the finalizer, so that deleting it deletes the
-// volume, and the delay annotation, so that the wait outlasts its class and the flag. Only then the event promises a time.
+// protectDelayed prepares a PV that waits for its delete delay. The finalizer ensures that deleting
+// the PV deletes the volume, and the annotation lets the wait outlast the class and --delete-delay.
+// Only then does an event announce when the delay ends.
 func (p *Protector) protectDelayed(
 	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing annotations,
 ) (next loop.Result) {
 	hasFinalizer := slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
-	if wait.Err == nil { // The flag is recorded too. Whether an invalid value is, missingAnnotations has decided.
+	if wait.Err == nil {
+		// A delay from the flag is recorded too. missingAnnotations has decided about invalid values.
 		missing.delay = delay.InHours(wait.Value)
 	}
 	isAnnotated := missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
@@ -94,7 +101,7 @@ func (p *Protector) protectDelayed(
 			return next
 		}
 	}
-	if wait.Err != nil { // The deleter has warned.
+	if wait.Err != nil { // The deleter warns about an invalid delay.
 		return next
 	}
 
@@ -114,14 +121,16 @@ func (p *Protector) protectDelayed(
 	return next
 }
 
-// removeStaleOptOut removes the opt-out that came from a claim, once the volume has been bound again.
+// removeStaleOptOut removes an opt-out from rebinding that was copied from an earlier PVC, once the PV
+// has been bound again.
 func (p *Protector) removeStaleOptOut(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	patch, isStale := rebind.StaleOptOutPatch(pv)
 	if !isStale || p.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
 	if err := shared.PatchPV(ctx, p.background, pv.Name, patch); err != nil {
-		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer applies, trying again", "reason", err.Error())
+		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer applies, trying again",
+			"reason", err.Error())
 		return loop.Requeue()
 	}
 	return loop.Done()

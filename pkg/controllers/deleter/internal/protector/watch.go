@@ -14,7 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// OnPV handles a new version of a PersistentVolume of this driver. old is nil if it is the first.
+// OnPV handles an informer event for a PersistentVolume (PV) of this driver, and queues the PV if its
+// finalizer or annotations need a change. old is nil if the PV is new to this process.
 func (p *Protector) OnPV(old, now *corev1.PersistentVolume) {
 	if old != nil {
 		hasNewDelay := old.Annotations[wellknown.AnnDeleteDelay] != now.Annotations[wellknown.AnnDeleteDelay]
@@ -50,6 +51,8 @@ func (p *Protector) OnClass(class *storagev1.StorageClass) {
 	p.reviewPVsOf(map[string]*storagev1.StorageClass{class.Name: class}, isCorrection)
 }
 
+// reviewPVsOf reviews this driver's PVs of the classes. isCorrection reports that a valid delay has
+// just replaced another value.
 func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCorrection bool) {
 	cache, ok := p.cache.(pvFinder)
 	if !ok || len(classes) == 0 {
@@ -75,10 +78,10 @@ func (p *Protector) OnRelease(old, now *corev1.PersistentVolume) {
 	})
 }
 
-// OnDelayed has the delay of a waiting volume recorded in its PersistentVolume, and then announced.
+// OnDelayed queues a PV that waits for its delete delay, so that the delay is recorded and announced.
 func (p *Protector) OnDelayed(pv *corev1.PersistentVolume) {
 	p.queue.Add(pv.Name)
-	p.backlog.grown()
+	p.backlog.requestCount()
 }
 
 // review queues pv if it has to be changed. class is nil if it is gone.
@@ -108,7 +111,7 @@ type classLister interface {
 	Classes() []*storagev1.StorageClass
 }
 
-// They are found by type assertions, which would fail in silence.
+// Both are found by type assertions, which would fail silently without these checks.
 var (
 	_ pvFinder    = (*cluster.Informers)(nil)
 	_ classLister = (*cluster.Informers)(nil)

@@ -7,14 +7,16 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// Group shares the reads of one kind of object. The zero value is ready. Safe for concurrent use.
+// Group is a singleflight group that never returns a result from before the caller asked. The zero
+// value is ready to use, and it is safe for concurrent use.
 type Group[T any] struct {
 	running singleflight.Group
-	// clock orders the callers and the requests.
+	// clock is a counter that puts the calls of Do and the starts of requests in order.
 	clock atomic.Uint64
 }
 
-// Do returns the result of a request for the key that began after this call did. An earlier one may miss a change.
+// Do returns the result of a request for the key that began after Do was called. It waits for a
+// request that is already running, but discards its result, which may miss a change.
 func (s *Group[T]) Do(key string, request func() (T, error)) (T, error) {
 	type answer struct {
 		began uint64
