@@ -1,6 +1,7 @@
-// Package guard decides whether the volume of a PersistentVolume may be deleted now. One ordered table of guards serves
-// the deleter, the commands explain and status, and the model in the tests, and also judges the twins of a volume. The
-// caller describes the cluster as Objects, asks for the Verdict, and acts on it. The package does no I/O.
+// Package guard decides whether the volume of a PersistentVolume may be deleted now. A guard is one
+// condition for that. One ordered table of guards serves the deleter, the commands explain and status,
+// and the model in the tests, and also judges the twins of a volume. The caller describes the cluster
+// as Objects, asks for the Verdict, and acts on it. The package does no I/O.
 //
 // A twin is another volume with the same handle or directory. docs/design/deletion.md has the rules and
 // their reasons.

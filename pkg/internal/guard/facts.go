@@ -13,44 +13,48 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Facts are what the deletion of a volume depends on. They are read-only.
+// Facts are everything that decides whether the volume of a PersistentVolume (PV) may be deleted. They
+// are read-only.
 type Facts struct {
 	Settings provisioning.Settings
 	Now      time.Time
-	// Volume has the PersistentVolume that is judged and its class, and Delay is its delete delay.
+	// Volume has the PV that is judged, and its StorageClass.
 	Volume provisioning.Volume
-	Delay  provisioning.DeletionDelay
-	// Postponement is how much later than Delay.Until the delay ends, because Now is ahead of the API server's clock.
+	// Delay says how long the volume is kept after its release.
+	Delay provisioning.DeletionDelay
+	// Postponement is added to Delay.Until if Now is ahead of the API server's clock.
 	Postponement time.Duration
-	// Claim is the claim with the name in claimRef, whatever its UID; nil for none.
+	// Claim is the PVC with the name in claimRef, whatever its UID. It is nil if there is none.
 	Claim *corev1.PersistentVolumeClaim
-	// Circumstances are those of Claim, if that is pending.
+	// Circumstances are what the provisioner knows about Claim, if that is pending.
 	Circumstances rebind.Circumstances
-	// Asking are the claims of all namespaces that name the PersistentVolume in volumeName, and are not bound.
+	// Asking are the unbound PVCs of all namespaces that name the PV in volumeName.
 	Asking []*corev1.PersistentVolumeClaim
-	// Attachment is a VolumeAttachment of the volume; nil for none.
+	// Attachment is a VolumeAttachment of the volume, or nil if it has none.
 	Attachment *storagev1.VolumeAttachment
 
-	// Recorded reports that the operation that has created the volume has not ended, or that a Lease still has it.
+	// Recorded reports that the volume's CreateVolume calls haven't ended, or that a Lease still lists
+	// them.
 	Recorded bool
-	// Clones are the operations that copy the volume.
+	// Clones are the volumes that are being created as copies of this one.
 	Clones []Clone
-	// Leaving reports that the deleter is removing the PersistentVolume, and will not call DeleteVolume for it again.
+	// Leaving reports that the deleter is removing the PV, and won't call DeleteVolume for it again.
 	Leaving bool
 
-	// Twins are the other volumes with the same handle or directory, those that are being created included.
+	// Twins are the other volumes with the same handle or directory, including those being created.
 	Twins []*Twin
 }
 
-// Clone is an operation that copies a volume.
+// Clone is a volume that is being created as a copy of the judged one.
 type Clone struct {
 	Claim types.NamespacedName
-	// Until is when an orphaned operation stops holding its source; zero while its claim waits for the copy.
+	// Until is when the clone stops holding its source. It is zero while Claim still waits for the copy.
 	Until time.Time
 }
 
-// HadDelay reports whether the volume has had a delete delay, even if an administrator has cut that short. Others may
-// have come to use its directory since the moment at which external-provisioner would have deleted it.
+// HadDelay reports whether the volume has had a delete delay, even if an administrator has cut that
+// short. If so, others may have begun to use its directory since external-provisioner would have
+// deleted it.
 func (f *Facts) HadDelay() bool {
 	pv := f.Volume.PV
 	if pv.DeletionTimestamp != nil {
@@ -64,10 +68,11 @@ func (f *Facts) HadDelay() bool {
 
 func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
 
-// Sought returns the volume as its twins are looked up.
+// Sought returns the volume in the form in which its twins are looked up.
 func (f *Facts) Sought() provisioning.Volume {
 	v := f.Volume
-	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() { // The twins of its directory are doubtful, and cannot hold it.
+	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() {
+		// Other EFS volumes in the directory hold only a volume that has had a delay (see noDoubtfulTwin).
 		v.Directory = directory.Directory{}
 	}
 	if v.Directory.Family == directory.FileServer {
@@ -76,17 +81,22 @@ func (f *Facts) Sought() provisioning.Volume {
 	return v
 }
 
-// VolumeOf returns the volume of pv. class is the StorageClass that pv names; nil if there is none.
+// VolumeOf returns the volume of pv. class is the StorageClass that pv names, or nil if there is none.
 func VolumeOf(
 	s provisioning.Settings, pv *corev1.PersistentVolume, handle string, class *storagev1.StorageClass, now time.Time,
 ) provisioning.Volume {
 	return provisioning.Volume{
-		Name: pv.Name, Handle: handle, PV: pv, Class: class, Claim: ClaimOf(pv), Directory: directory.OfPV(pv),
-		Delayed: s.DeletionDelay(pv, class, now).Holds(now),
+		Name:      pv.Name,
+		Handle:    handle,
+		PV:        pv,
+		Class:     class,
+		Claim:     ClaimOf(pv),
+		Directory: directory.OfPV(pv),
+		Delayed:   s.DeletionDelay(pv, class, now).Holds(now),
 	}
 }
 
-// ClaimOf returns the name in the claimRef of pv; zero for none.
+// ClaimOf returns the name in the claimRef of pv, or the zero value if it has no claimRef.
 func ClaimOf(pv *corev1.PersistentVolume) types.NamespacedName {
 	if ref := pv.Spec.ClaimRef; ref != nil {
 		return types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}

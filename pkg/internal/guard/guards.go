@@ -14,79 +14,86 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The types of the guards at which the command explain arranges its checks. It prints all types, so they are API.
+// These guards have names in Go because the command explain arranges its checks around them. It prints
+// the types of all guards, so each of them is API.
 const (
 	DriverMatches  = "DriverMatches"
 	RecordCleared  = "RecordCleared"
 	VolumeUnshared = "VolumeUnshared"
 )
 
-// guard is a condition for DeleteVolume.
+// guard is a condition that must be met before DeleteVolume is called for a PersistentVolume (PV). A
+// guard that isn't met is said to hold the volume.
 type guard struct {
-	// kind and statement say what holds if the guard lets the volume pass.
-	kind, statement string
-	// reason and action are those of the Verdict if it does not, unless judge sets others.
+	// kind is the guard's type in the output of explain.
+	kind string
+	// statement says what is true if the guard lets the volume pass.
+	statement string
+	// reason and action go into the Verdict if the guard holds the volume, unless judge sets others.
 	reason string
 	action Action
-	// annotations are those of the PersistentVolume that judge reads. The cache drops all that no row names.
+	// annotations are the PV annotations that judge reads. The cache drops those that no guard names.
 	annotations []string
-	// notForTwins is set for the check of the driver, and for the guards that ask the twins in turn.
+	// notForTwins skips the guard when the volume is judged as a twin, which is another volume with
+	// the same data. It is set for the check of the driver, and for the guards that look at twins
+	// themselves.
 	notForTwins bool
-	// bindsCleanup is set if the guard also keeps the node clean-up from removing the PersistentVolume. That calls no
-	// driver, so the guards that protect others from DeleteVolume do not concern it.
-	bindsCleanup bool
+	// appliesToCleanup is set if the guard also keeps the cleanup of lost nodes from removing the PV.
+	// That calls no driver, so the guards that protect others from DeleteVolume don't concern it.
+	appliesToCleanup bool
 	// judge returns a Verdict with a Cause if the guard holds the volume.
 	judge func(f *Facts) Verdict
 }
 
-// guards are in the order in which they are asked. Each relies on those before it.
+// guards are in the order in which they are evaluated. Each relies on those before it.
 var guards = slices.Concat(
 	[]guard{{
 		kind: DriverMatches, statement: "the PersistentVolume belongs to this driver",
-		action: Ignore, notForTwins: true, bindsCleanup: true, judge: driverMatches,
+		action: Ignore, notForTwins: true, appliesToCleanup: true, judge: driverMatches,
 		annotations: []string{wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo},
 	}},
 	releaseGuards(),
 	[]guard{
 		{
 			kind: "ClaimDeleted", statement: "its PVC no longer exists, and no PVC in its namespace requests it",
-			reason: "ClaimExists", action: AwaitCluster, bindsCleanup: true, judge: claimDeleted,
+			reason: "ClaimExists", action: AwaitCluster, appliesToCleanup: true, judge: claimDeleted,
 		},
 		{
 			kind: "DeleteDelayOver", statement: "it has no delete delay, or the delay has ended",
-			reason: "DeleteDelay", action: AwaitDelay, bindsCleanup: true, judge: delayOver,
+			reason: "DeleteDelay", action: AwaitDelay, appliesToCleanup: true, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
-		// Only the node of a volume rebinds it. If that is gone, the claim waits until the clean-up has removed the volume.
+		// Only a volume's own node rebinds it. If that is lost, the PVC waits until the cleanup
+		// removes the PV.
 		{
 			kind: "NoClaimToRebind", statement: "no pending PVC with its old name might get it back",
-			reason: ReasonRebind, action: AwaitUser, bindsCleanup: false, judge: noClaimToRebind,
+			reason: ReasonRebind, action: AwaitUser, appliesToCleanup: false, judge: noClaimToRebind,
 			annotations: []string{wellknown.AnnRebind, wellknown.AnnRebindCopiedFor, wellknown.AnnDeletionBegun},
 		},
 		{
 			kind: RecordCleared, statement: "no record of its CreateVolume call delays the deletion",
-			reason: "InProgress", action: AwaitSidecar, bindsCleanup: false, judge: recordCleared,
+			reason: "InProgress", action: AwaitSidecar, appliesToCleanup: false, judge: recordCleared,
 		},
 		{
 			kind: VolumeUnshared, statement: "no other PersistentVolume with its handle holds the volume",
-			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: volumeUnshared,
+			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: volumeUnshared,
 		},
 		{
 			kind: "VolumeDetached", statement: "the volume is not attached to any node",
-			reason: "Attached", action: AwaitCluster, bindsCleanup: true, judge: detached,
+			reason: "Attached", action: AwaitCluster, appliesToCleanup: true, judge: detached,
 		},
 		{
 			kind: "ClonesFinished", statement: "no clone of the volume is being created",
-			reason: "CloneSource", action: AwaitSidecar, bindsCleanup: false, judge: clonesFinished,
+			reason: "CloneSource", action: AwaitSidecar, appliesToCleanup: false, judge: clonesFinished,
 		},
 		// These two come last, because a PersistentVolume that is removed no longer protects its directory.
 		{
 			kind: "DirectoryUnshared", statement: "no other volume has its directory",
-			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: directoryUnshared,
+			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: directoryUnshared,
 		},
 		{
 			kind: "NoDoubtfulTwin", statement: "it has had no delete delay, or no other volume may have its directory",
-			reason: "Shared", action: AwaitUser, notForTwins: true, bindsCleanup: false, judge: noDoubtfulTwin,
+			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: noDoubtfulTwin,
 			annotations: []string{wellknown.AnnDirectory},
 		},
 	},
@@ -116,27 +123,27 @@ func (g *guard) check() provisioning.Check {
 // Judge returns the verdict of the first guard that holds the volume.
 func Judge(f Facts) Verdict { return judge(&f, func(*guard) bool { return true }) }
 
-// JudgeCleanup is Judge for the removal of a PersistentVolume whose nodes are gone. Of the Objects it needs only
+// JudgeCleanup is Judge for the removal of a PV whose nodes are gone. Of the Objects, it needs only
 // Settings, Claim, Asking and AttachmentsOf.
 func (o Objects) JudgeCleanup(v provisioning.Volume, now time.Time) Verdict {
 	f := o.ownFacts(v, now)
-	return judge(&f, func(g *guard) bool { return g.bindsCleanup })
+	return judge(&f, func(g *guard) bool { return g.appliesToCleanup })
 }
 
 func appliesToTwins(g *guard) bool { return !g.notForTwins }
 
-func judge(f *Facts, applies func(*guard) bool) Verdict {
+func judge(facts *Facts, applies func(*guard) bool) Verdict {
 	for i := range guards {
 		g := &guards[i]
 		if !applies(g) {
 			continue
 		}
-		if v := g.judge(f); v.Cause != nil {
-			v.Action = cmp.Or(v.Action, g.action)
-			v.Reason = cmp.Or(v.Reason, g.reason)
-			v.Guard = g.check()
-			v.Passed = i
-			return v
+		if verdict := g.judge(facts); verdict.Cause != nil {
+			verdict.Action = cmp.Or(verdict.Action, g.action)
+			verdict.Reason = cmp.Or(verdict.Reason, g.reason)
+			verdict.Guard = g.check()
+			verdict.Passed = i
+			return verdict
 		}
 	}
 	return Verdict{Passed: len(guards)}
@@ -144,28 +151,34 @@ func judge(f *Facts, applies func(*guard) bool) Verdict {
 
 func driverMatches(f *Facts) Verdict {
 	pv := f.Volume.PV
-	this := f.Settings.Driver
+	driver := f.Settings.Driver
 	if f.Settings.OursPV(pv) {
 		return Verdict{}
 	}
-	switch by, known := pv.Annotations[wellknown.AnnProvisionedBy]; {
-	case known && !f.Settings.Serves(by):
-		return Verdict{Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", by, this)}
+	switch provisioner, known := pv.Annotations[wellknown.AnnProvisionedBy]; {
+	case known && !f.Settings.Serves(provisioner):
+		return Verdict{Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", provisioner, driver)}
 	case pv.Spec.CSI != nil:
-		return Verdict{Cause: fmt.Errorf("its driver is %q, and this is driver %q", pv.Spec.CSI.Driver, this)}
+		return Verdict{Cause: fmt.Errorf("its driver is %q, and this is driver %q", pv.Spec.CSI.Driver, driver)}
 	}
-	return Verdict{Cause: fmt.Errorf("it does not name driver %q", this)}
+	return Verdict{Cause: fmt.Errorf("it does not name driver %q", driver)}
 }
 
 // releaseGuards returns the conditions that the PersistentVolume alone decides.
 func releaseGuards() (all []guard) {
 	for _, check := range volume.DeletionChecks() {
-		all = append(all, guard{kind: check.Type, statement: check.Name, action: Ignore, bindsCleanup: true, judge: func(f *Facts) Verdict {
-			if check.Passes(f.Volume.PV) {
-				return Verdict{}
-			}
-			return Verdict{Cause: errors.New(check.Cause(f.Volume.PV))}
-		}})
+		all = append(all, guard{
+			kind:             check.Type,
+			statement:        check.Name,
+			action:           Ignore,
+			appliesToCleanup: true,
+			judge: func(f *Facts) Verdict {
+				if check.Passes(f.Volume.PV) {
+					return Verdict{}
+				}
+				return Verdict{Cause: errors.New(check.Cause(f.Volume.PV))}
+			},
+		})
 	}
 	return all
 }
@@ -175,7 +188,7 @@ func claimDeleted(f *Facts) Verdict {
 		return Verdict{Cause: err, Claim: f.Claim}
 	}
 	for _, claim := range f.Asking {
-		// A claim of another namespace holds nothing, or any tenant could keep the volumes of the others.
+		// A PVC in another namespace doesn't count, or any tenant could keep the volumes of the others.
 		if claim.Namespace != f.Volume.Claim.Namespace {
 			continue
 		}
@@ -190,8 +203,8 @@ func delayOver(f *Facts) Verdict {
 	if !f.isInDelay() {
 		return Verdict{}
 	}
-	// If a twin retains the data, the volume stays in any case, and after the delay that twin might be gone. But a claim
-	// that is created again needs the PersistentVolume itself.
+	// If a twin has Retain, the data stays anyway, and that twin might be gone after the delay. So the
+	// delay is skipped, unless the class rebinds, because a recreated PVC then needs the PV itself.
 	if f.isRetainedByTwin() && !rebind.Enabled(f.Volume.Class) {
 		return Verdict{}
 	}
@@ -216,7 +229,8 @@ func detached(f *Facts) Verdict {
 	if a == nil {
 		return Verdict{}
 	}
-	cause := fmt.Errorf("persistentvolume %s is still attached to node %s by VolumeAttachment %s", f.Volume.Name, a.Spec.NodeName, a.Name)
+	cause := fmt.Errorf("persistentvolume %s is still attached to node %s by VolumeAttachment %s",
+		f.Volume.Name, a.Spec.NodeName, a.Name)
 	if !f.Settings.Capabilities.PublishUnpublish {
 		cause = fmt.Errorf("%w. The driver attaches nothing, so that object can be deleted if it is left over and no pod uses the volume. "+
 			"The volume is then deleted with its data", cause)
@@ -224,7 +238,8 @@ func detached(f *Facts) Verdict {
 	return Verdict{Cause: cause, Attachment: a}
 }
 
-// clonesFinished protects a source whose finalizer another sidecar has removed too early.
+// clonesFinished protects the source of a clone, in case another sidecar has removed the finalizer of
+// its PVC too early.
 func clonesFinished(f *Facts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {

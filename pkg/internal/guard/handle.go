@@ -12,26 +12,31 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// volumeUnshared judges the twins with the same handle. When all are due, each gets its DeleteVolume call.
+// volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs), called
+// its twins. If all of them are due, which means ready for deletion, each gets its own DeleteVolume call.
 func volumeUnshared(f *Facts) Verdict {
-	t := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
-	if t == nil {
+	twin := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
+	if twin == nil {
 		return Verdict{}
 	}
-	shares := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, t.Name)
+
+	shares := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, twin.Name)
 	switch {
-	case t.retains():
-		return Verdict{Action: Keep, Twin: t, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
-	case !f.inheritsHandle(t):
-		return awaitTwin(t, shares)
+	case twin.retains():
+		return Verdict{Action: Keep, Twin: twin, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
+	case !f.inheritsHandle(twin):
+		return awaitTwin(twin, shares)
 	case detached(f).Cause != nil, clonesFinished(f).Cause != nil:
-		// These guards come next and hold the volume. Without its PersistentVolume, the twin would not wait for them.
+		// The next two guards will hold the volume. If its PV were removed, the twin wouldn't wait for
+		// them.
 		return Verdict{}
 	}
-	return Verdict{Action: HandOver, Twin: t, Cause: fmt.Errorf("%s, and is deleted with the last one that has it", shares)}
+	return Verdict{Action: HandOver, Twin: twin, Cause: fmt.Errorf(
+		"%s, and is deleted with the last one that has it", shares)}
 }
 
-// inheritsHandle reports whether the twin is in use, and will later get the very call that the judged volume would get.
+// inheritsHandle reports whether the twin is in use, and will later get the same DeleteVolume call
+// that the judged volume would get now.
 func (f *Facts) inheritsHandle(t *Twin) bool {
 	if t.beingCreated() || t.leaving || f.kinshipOf(t) != sameHandle {
 		return false
@@ -45,18 +50,21 @@ func (f *Facts) inheritsHandle(t *Twin) bool {
 	return !call.secretUnknown && call == deleteCallOf(t.Volume)
 }
 
-// deleteCall is what decides about a DeleteVolume call, beside the handle. A static volume lacks the Secret, and another
-// Secret may name another storage system.
+// deleteCall is what determines a DeleteVolume call, apart from the handle. The Secret matters because
+// a static PV lacks it, and another Secret may name another storage system.
 type deleteCall struct {
-	class, provisioner string
-	secret             corev1.SecretReference
-	secretUnknown      bool
+	class         string
+	provisioner   string
+	secret        corev1.SecretReference
+	secretUnknown bool
 }
 
 func deleteCallOf(v provisioning.Volume) deleteCall {
 	secret, _, err := volume.DeletionSecret(v.PV, v.Class, nil)
 	return deleteCall{
-		class: storagehelpers.GetPersistentVolumeClass(v.PV), provisioner: v.PV.Annotations[wellknown.AnnProvisionedBy],
-		secret: ptr.Deref(secret, corev1.SecretReference{}), secretUnknown: err != nil,
+		class:         storagehelpers.GetPersistentVolumeClass(v.PV),
+		provisioner:   v.PV.Annotations[wellknown.AnnProvisionedBy],
+		secret:        ptr.Deref(secret, corev1.SecretReference{}),
+		secretUnknown: err != nil,
 	}
 }

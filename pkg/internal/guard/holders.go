@@ -9,29 +9,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// holderLifetime is how long a holder is remembered. By then a twin may have come that would end a wait.
+// holderLifetime is how long an entry of Holders is used. By then, a new volume may have appeared that
+// would end a wait.
 const holderLifetime = time.Minute
 
-// Holders remembers for each crowded directory or handle the volume that stays longest. It is only a hint: that volume
-// is judged anew each time. The zero value and nil remember none. Safe for concurrent use.
+// Holders speeds up deletions where many PersistentVolumes, called a crowd, share a directory or a
+// handle. It remembers the holder, which is the one that will keep the data longest, so that the
+// others can be compared with that one alone. That is only a hint, because the holder is judged again
+// each time. The zero value and nil remember nothing. It is safe for concurrent use.
 type Holders struct {
 	// turn is held while a volume is judged, which does no I/O.
 	turn sync.Mutex
 
 	mu      sync.Mutex
 	byCrowd map[indexKey]map[peers]holder
-	// version counts the calls of Reconsider, so that a choice that was made before one is not remembered.
+	// version counts the calls of Reconsider, so that remember can discard an outdated choice.
 	version int
 }
 
 type holder struct {
 	pvName string
 	chosen time.Time
-	// retained reports that it had Retain, so that no other twin can stay longer.
+	// retained reports that the PV had the reclaim policy Retain, so that no other can stay longer.
 	retained bool
 }
 
-// peers identifies the volumes of a crowd for which the same twin stays longest.
+// peers identifies the volumes of a crowd that have the same holder.
 type peers struct {
 	crowd     indexKey
 	directory directory.Directory
@@ -54,6 +57,7 @@ func (h *Holders) takeTurn() (end func()) {
 	return h.turn.Unlock
 }
 
+// get returns the holder, which is zero if it is unknown or expired, and the version for remember.
 func (h *Holders) get(p peers, now time.Time) (_ holder, version int) {
 	if h == nil {
 		return holder{}, 0
@@ -84,7 +88,7 @@ func (h *Holders) remember(p peers, chosen holder, version int) {
 	h.byCrowd[p.crowd][p] = chosen
 }
 
-// Reconsider must be called when v gets the reclaim policy Retain, with which it outlasts all its twins.
+// Reconsider must be called when v gets the reclaim policy Retain, with which it outlasts the others.
 func (h *Holders) Reconsider(v provisioning.Volume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -99,7 +103,7 @@ func (h *Holders) Forget(v provisioning.Volume) {
 	h.drop(v, func(found holder) bool { return found.pvName == v.Name })
 }
 
-// drop forgets the holders that match, of the directory and of the handle of v. mu is held.
+// drop forgets the matching holders of the directory and the handle of v. The caller must hold mu.
 func (h *Holders) drop(v provisioning.Volume, matches func(holder) bool) {
 	for _, crowd := range keysOf(v) {
 		maps.DeleteFunc(h.byCrowd[crowd], func(_ peers, found holder) bool { return matches(found) })

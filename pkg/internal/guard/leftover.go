@@ -54,9 +54,9 @@ const (
 // Retain alone protects neither an Extra volume nor one that lacks its content source.
 //
 // Two more checks follow Erase, and are left to the provisioner. Whether a PersistentVolume uses the
-// data can change at any time, so it is read right before DeleteVolume. And an unattended operation
-// doesn't delete, but must stay open while its claim needs a volume: keeping the volume would end it,
-// and the next operation wouldn't be unattended.
+// data can change at any time, so it is read right before DeleteVolume. And an unattended operation,
+// whose PVC another provisioner may have served, doesn't delete. But it must continue while its PVC
+// needs a volume: keeping the volume would end it, and the next operation wouldn't be unattended.
 func (l Leftover) Judge() Fate {
 	plan := l.Operation.Plan
 	switch {

@@ -6,7 +6,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Orphan is an open operation whose claim does not need the volume any more.
+// Orphan is an operation (the CreateVolume calls for one PVC) that may have created a volume, and
+// whose PVC no longer needs it. The provisioner normally repeats the request in order to clean up that
+// volume.
 type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the one that its request asks for. It has a handle if a call has returned one.
@@ -15,16 +17,17 @@ type Orphan struct {
 	Others []provisioning.Volume
 }
 
-// End returns the input that ends the operation because its request must not be repeated; nil if it
-// may be. A repeat can't help to clean up storage that is reused, because Leftover keeps it. And some
-// drivers copy the data source again at each call, which overwrites the files that are there by then.
+// End returns the input for the state machine that ends the operation, or nil if the request may be
+// repeated. A repeat can't help to clean up storage that is reused, because Leftover.Judge keeps it.
+// And some drivers copy the data source again at each call, which overwrites the files that are there
+// by then.
 func (o Orphan) End() provisioning.Input {
 	parameter := provisioning.ReusingParameter(o.Operation.Plan.Request.GetParameters())
 	if parameter == "" {
 		return o.endIfKept()
 	}
 
-	// Without a report, the operation ends only if it is certain that a PersistentVolume looks after its directory.
+	// The administrator is told to look for the volume, unless a PV certainly takes care of its directory.
 	for _, other := range o.Others {
 		if HoldsDirectory(other, o.Volume) {
 			return provisioning.VolumeInUse{Err: fmt.Errorf("PersistentVolume %s has its directory", other.Name)}
@@ -32,12 +35,16 @@ func (o Orphan) End() provisioning.Input {
 	}
 
 	const cause = "the PVC no longer needs it, and the request is not repeated because the parameter %s can select existing data. %s"
-	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, parameter, o.leftover().Inheritance())}
+	return provisioning.Abandoned{
+		Reason: provisioning.ReportShared,
+		Cause:  fmt.Sprintf(cause, parameter, o.leftover().Inheritance()),
+	}
 }
 
 // endIfKept ends an operation whose handle shows that its volume would be kept. Such an operation is
-// open because its call overlapped the deletion of that handle, so a repeat would create the volume
-// again, only to leak it. The first call may have done that already, which is why there is a report.
+// unfinished because its call overlapped the deletion of that handle, so a repeat would create the
+// volume again, only to leak it. The first call may have done that already, which is why there is a
+// report.
 func (o Orphan) endIfKept() provisioning.Input {
 	leftover := o.leftover()
 	if leftover.Handle == "" || leftover.Judge() == Erase {
@@ -48,7 +55,10 @@ func (o Orphan) endIfKept() provisioning.Input {
 	}
 
 	const cause = "the PVC no longer needs it, and the request is not repeated. Unless it was deleted with an earlier PVC, %s. %s"
-	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, leftover.Explain(), leftover.Inheritance())}
+	return provisioning.Abandoned{
+		Reason: provisioning.ReportShared,
+		Cause:  fmt.Sprintf(cause, leftover.Explain(), leftover.Inheritance()),
+	}
 }
 
 func (o Orphan) leftover() Leftover {

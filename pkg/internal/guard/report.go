@@ -11,7 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// This file decides whether a volume that stays in the storage system is reported, and how.
+// This file decides whether and how a volume that stays in the storage system is reported. A report is
+// a Warning event, a log message and metrics that ask an administrator to look for the volume.
 
 // HoldsData reports whether it is certain that holder has the handle of v, or looks after its directory.
 func HoldsData(holder, v provisioning.Volume) bool {
@@ -37,12 +38,12 @@ func HoldsDirectory(holder, v provisioning.Volume) bool {
 	return isCertain && holder.PV != nil && looksAfterDirectory(holder)
 }
 
-// looksAfterDirectory reports whether the PersistentVolume of v deletes its directory in the end, or retains it.
+// looksAfterDirectory reports whether the PV of v retains its directory, or eventually deletes it.
 func looksAfterDirectory(v provisioning.Volume) bool {
 	return Retains(v.PV) || (v.Directory.Known && !volume.DeletedWithoutVolume(v.PV))
 }
 
-// ReasonForKept returns the reason of the report for a volume whose PersistentVolume is removed without it.
+// ReasonForKept returns the reason with which to report a volume that outlives its PV.
 func ReasonForKept(v provisioning.Volume) provisioning.ReportReason {
 	if mayBeReused(v) {
 		return provisioning.ReportShared
@@ -50,12 +51,13 @@ func ReasonForKept(v provisioning.Volume) provisioning.ReportReason {
 	return provisioning.ReportKept
 }
 
-// ReuseWarning returns the sentence to append to the report for a PersistentVolume, or "" if it needs none.
+// ReuseWarning returns the sentence to append to the report about v, or "" if it needs none.
 func ReuseWarning(v provisioning.Volume) string {
 	if !mayBeReused(v) {
 		return ""
 	}
-	return fmt.Sprintf(". A later PVC can get its directory, %q, under another handle, so keep it until you know whose data it holds", v.Directory)
+	return fmt.Sprintf(". A later PVC can get its directory, %q, under another handle, so keep it until you know whose data it holds",
+		v.Directory)
 }
 
 // mayBeReused reports whether a later claim can get the directory of a PersistentVolume. It doesn't

@@ -11,23 +11,29 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Twin is another volume with the handle or the directory of the judged one. Its PV is nil while it is being created.
+// Twin is another volume with the same handle or directory as the one being judged, so DeleteVolume
+// for one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
 type Twin struct {
 	provisioning.Volume
-	// held is its verdict by the guards that concern only itself.
+	// held is the twin's own verdict, by the guards that don't look at other volumes.
 	held Verdict
-	// leaving is Facts.Leaving. vanishing reports that its PersistentVolume is about to go, and nothing uses it.
-	leaving, vanishing bool
+	// leaving reports that the deleter is removing the twin's PV.
+	leaving bool
+	// vanishing reports that the twin's PV is about to go without a call, and isn't attached.
+	vanishing bool
 }
 
 // NewTwin judges a volume that has a PersistentVolume as the twin of another.
 func NewTwin(f Facts) *Twin {
 	return &Twin{
-		Volume: f.Volume, held: judge(&f, appliesToTwins), leaving: f.Leaving, vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
+		Volume:    f.Volume,
+		held:      judge(&f, appliesToTwins),
+		leaving:   f.Leaving,
+		vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
 	}
 }
 
-// HasGivenUp reports whether a PersistentVolume is about to vanish, and will neither use nor delete its directory.
+// HasGivenUp reports whether a PV is about to vanish, and will neither use nor delete its directory.
 func HasGivenUp(pv *corev1.PersistentVolume) bool {
 	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 	released := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
@@ -43,14 +49,14 @@ func (t *Twin) beingCreated() bool { return t.PV == nil }
 
 func (t *Twin) retains() bool { return !t.beingCreated() && Retains(t.PV) }
 
-// isDue reports whether nobody needs the data of the twin any more.
+// isDue reports whether the twin is due: its own guards permit its deletion, so nobody needs its data.
 func (t *Twin) isDue() bool { return !t.beingCreated() && t.held.Action == Delete }
 
 // kinship is how a twin shares the data of the judged volume. Each has a guard of its own.
 type kinship int
 
 const (
-	// doubtful: the twin may have the same directory, or DeleteVolume may erase it.
+	// doubtful means that the twin might have the same directory, so DeleteVolume might erase it.
 	doubtful kinship = iota
 	sameHandle
 	sameDirectory
@@ -66,7 +72,7 @@ func (f *Facts) kinshipOf(t *Twin) kinship {
 	return doubtful
 }
 
-// longestStaying returns the twin of that kinship that matches and stays longest; nil for none.
+// longestStaying returns the matching twin of that kinship that stays longest, or nil if none matches.
 func (f *Facts) longestStaying(k kinship, matches func(*Twin) bool) (found *Twin) {
 	for _, t := range f.Twins {
 		if f.kinshipOf(t) != k || !matches(t) {
@@ -91,8 +97,9 @@ func (f *Facts) compareStay(a, b *Twin) int {
 	)
 }
 
-// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. It is one whose
-// DeleteVolume keeps most, or files that were to be archived or retained would be erased.
+// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. It
+// must be one whose DeleteVolume keeps the most, or files that were to be archived or retained would
+// be erased.
 func compareDue(a, b provisioning.Volume) int {
 	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
@@ -107,7 +114,7 @@ func compareBool(a, b bool) int {
 	return -1
 }
 
-// isRetainedByTwin reports whether one of the guards of sharing will answer Keep because of a twin with Retain.
+// isRetainedByTwin reports whether a later guard will return Keep because a twin has Retain.
 func (f *Facts) isRetainedByTwin() bool {
 	if len(f.Twins) == 0 {
 		return false
@@ -118,27 +125,28 @@ func (f *Facts) isRetainedByTwin() bool {
 	return slices.ContainsFunc(f.Twins, func(t *Twin) bool { return t.retains() && (allDoubtful || isCertain(t)) })
 }
 
-// awaitTwin returns the verdict for a volume that waits until a twin is gone or due. shares says what they have in common.
+// awaitTwin returns the verdict for a volume that waits until a twin is gone or due. shares begins the
+// message, and says what the two have in common.
 func awaitTwin(t *Twin, shares string) Verdict {
-	v := Verdict{Twin: t, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", shares)}
+	verdict := Verdict{Twin: t, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", shares)}
 	switch {
 	case t.beingCreated():
-		v.Action = AwaitSidecar
-		v.MayBeDeleting = true
+		verdict.Action = AwaitSidecar
+		verdict.MayBeDeleting = true
 	case t.vanishing:
-		v.Action = AwaitSidecar
-		v.Warns = false
+		verdict.Action = AwaitSidecar
+		verdict.Warns = false
 	case t.held.Action == AwaitDelay:
-		v = Verdict{Twin: t, Action: AwaitDelay, Reason: t.held.Reason, Until: t.held.Until, Warns: t.held.Warns}
-		v.Cause = fmt.Errorf("%s, which waits for its delete delay", shares)
+		verdict = Verdict{Twin: t, Action: AwaitDelay, Reason: t.held.Reason, Until: t.held.Until, Warns: t.held.Warns}
+		verdict.Cause = fmt.Errorf("%s, which waits for its delete delay", shares)
 	case t.held.Waits(): // The volume waits in the same way as its twin.
-		v = Verdict{Twin: t, Action: t.held.Action, Cause: fmt.Errorf("%s, which is held: %w", shares, t.held.Cause)}
+		verdict = Verdict{Twin: t, Action: t.held.Action, Cause: fmt.Errorf("%s, which is held: %w", shares, t.held.Cause)}
 	}
-	return v
+	return verdict
 }
 
-// directoryUnshared lets only the last volume of a directory delete it: drivers fail at a second DeleteVolume, or
-// remove the archive that the first has made.
+// directoryUnshared lets only the last volume of a directory delete it, because drivers fail at a
+// second DeleteVolume, or remove the archive that the first has made.
 func directoryUnshared(f *Facts) Verdict {
 	find := func(matches func(*Twin) bool) *Twin {
 		return f.longestStaying(sameDirectory, func(t *Twin) bool { return !t.vanishing && matches(t) })
@@ -147,18 +155,21 @@ func directoryUnshared(f *Facts) Verdict {
 		return Verdict{Action: action, Twin: t, Cause: fmt.Errorf(
 			"directory %q is also used by PersistentVolume %s, %s", f.Volume.Directory, t.Name, because)}
 	}
+
 	if t := find((*Twin).retains); t != nil {
 		return verdict(Keep, t, "whose reclaim policy is Retain")
 	}
 	if t := find(f.mayTakeOver); t != nil {
 		return verdict(HandOver, t, "and is deleted with the last one that has it")
 	}
-	// The creation may fail, and then nobody would delete the directory.
+	// A twin that is being created can't take over yet. If it failed, nobody would delete the directory.
 	if t := find((*Twin).beingCreated); t != nil {
 		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
-			"the deletion waits while the volume of PVC %s is being created in the same directory, %q", t.Claim, f.Volume.Directory)}
+			"the deletion waits while the volume of PVC %s is being created in the same directory, %q",
+			t.Claim, f.Volume.Directory)}
 	}
-	// A twin that will delete the directory and may not take it over either leaves first, or keeps less of it.
+
+	// This twin would delete the directory, but can't take it over, because it goes first or keeps less.
 	if t := find(f.willDelete); t != nil {
 		if t.leaving || t.isDue() {
 			return verdict(AwaitSidecar, t, "and is deleted when that one is gone")
@@ -178,7 +189,8 @@ func (f *Facts) willDelete(t *Twin) bool {
 	if t.beingCreated() || !t.Directory.Known || !f.Settings.OursPV(t.PV) {
 		return false
 	}
-	return t.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !volume.DeletedWithoutVolume(t.PV)
+	return t.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete &&
+		!volume.DeletedWithoutVolume(t.PV)
 }
 
 // mayTakeOver reports whether the judged volume may leave its directory to the twin.
@@ -190,20 +202,23 @@ func (f *Facts) mayTakeOver(t *Twin) bool {
 	return !t.isDue() || compareDue(t.Volume, f.Volume) > 0
 }
 
-// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a volume that has had a
-// delay: external-provisioner would have deleted any other at the same moment.
+// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a
+// volume that has had a delete delay, because external-provisioner would have deleted any other just
+// as soon.
 func noDoubtfulTwin(f *Facts) Verdict {
 	t := f.longestStaying(doubtful, func(t *Twin) bool { return !t.isDue() && !t.vanishing })
 	if t == nil || !f.HadDelay() {
 		return Verdict{}
 	}
-	shares := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s", f.Volume.Handle, f.Volume.Directory, t.Name)
+
+	shares := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s",
+		f.Volume.Handle, f.Volume.Directory, t.Name)
 	if t.retains() {
 		return Verdict{Action: Keep, Twin: t, Warns: true, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
 	}
-	v := awaitTwin(t, shares)
-	v.Warns = true
-	return v
+	verdict := awaitTwin(t, shares)
+	verdict.Warns = true
+	return verdict
 }
 
 // IsLast reports whether none of the others would take over the directory of v, or retain it.

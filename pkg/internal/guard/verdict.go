@@ -9,56 +9,59 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Action is what happens to a volume and its PersistentVolume.
+// Action is what the deleter does with a released PersistentVolume (PV) and its volume.
 type Action int
 
 // The actions. Those that begin with Await are the ways of waiting.
 const (
-	// Delete: no guard holds the volume.
+	// Delete means that no guard objects, so DeleteVolume may be called.
 	Delete Action = iota
-	// Ignore: the PersistentVolume does not ask this driver for a deletion.
+	// Ignore means that the PV doesn't ask this driver for a deletion.
 	Ignore
-	// AwaitDelay: the volume waits for a delete delay, as intended.
+	// AwaitDelay means that the volume waits for a delete delay, as intended.
 	AwaitDelay
-	// AwaitUser: the volume waits, as intended, for as long as somebody wants its data.
+	// AwaitUser means that the volume waits, as intended, for as long as somebody wants its data.
 	AwaitUser
-	// AwaitCluster: the volume waits for an object that should soon be gone, such as a VolumeAttachment.
+	// AwaitCluster means waiting for an object that should soon be gone, such as a VolumeAttachment.
 	AwaitCluster
-	// AwaitSidecar: the volume waits for other work of the sidecar. That is normal for a few seconds.
+	// AwaitSidecar means waiting for other work of the sidecar, which is normal for a few seconds.
 	AwaitSidecar
-	// Keep: the PersistentVolume is removed without DeleteVolume, because a twin has the data and will not delete it.
-	// That decision is final, also if the twin goes first.
+	// Keep means that the PV is removed without DeleteVolume, because a twin (another volume with the
+	// same data) won't delete that data. The decision is final, even if the twin is removed first.
 	Keep
-	// HandOver: the PersistentVolume is removed without DeleteVolume, and a twin deletes the data later.
+	// HandOver means that the PV is removed without DeleteVolume, and a twin deletes the data later.
 	HandOver
 )
 
 // Verdict is the result of Judge. The zero value lets the volume be deleted.
 type Verdict struct {
-	// Cause is why a guard holds the volume; nil for Delete.
+	// Cause is why a guard blocks the deletion. It is nil for Delete.
 	Cause error
-	// Action and Reason are those in the row of the guard, unless its function sets them. Reason is API: the commands
-	// explain and status print it.
+	// Action comes from the guard's row in the table, unless the guard's function sets it.
 	Action Action
+	// Reason is set in the same way. It is API, because the commands explain and status print it.
 	Reason string
-	// Guard is the first guard that holds the volume, and Passed the number of guards before it.
-	Guard  provisioning.Check
+	// Guard is the first guard that blocks the deletion.
+	Guard provisioning.Check
+	// Passed is the number of guards before it.
 	Passed int
 
-	// Warns reports that the administrator should know: a wait gets a Warning, and Keep gets a report.
+	// Warns reports that the administrator should know. A wait then gets a Warning event, and Keep
+	// gets a report that the volume may have leaked.
 	Warns bool
 	// Failing reports that the wait counts as a failed deletion, because somebody has to repair its cause.
 	Failing bool
-	// MayBeDeleting reports that an earlier process may have called DeleteVolume before the cause of the wait arose.
+	// MayBeDeleting reports that an earlier process may have called DeleteVolume before the wait began.
 	MayBeDeleting bool
-	// Until is when the wait ends by itself; zero if that is unknown.
+	// Until is when the wait ends by itself, or zero if that is unknown.
 	Until time.Time
 
-	// The following say what holds the volume, if it is one of these. A twin may be held by one of the others in turn.
+	// The remaining fields identify what blocks the deletion, if it is one of these. A twin may in
+	// turn be blocked by one of the others.
 	Twin       *Twin
 	Claim      *corev1.PersistentVolumeClaim
 	Attachment *storagev1.VolumeAttachment
-	// Operation reports that it is the CreateVolume operation of the volume.
+	// Operation reports that the deletion waits for the volume's CreateVolume calls to end.
 	Operation bool
 }
 
