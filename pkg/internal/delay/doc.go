@@ -1,4 +1,5 @@
-// Package delay reads and writes the annotations of the delete delay: its value, the copy of that on a
-// PersistentVolume, and the mark of a temporary volume. Which delay applies to a volume is decided by
-// provisioning.Settings.DeletionDelay. The package does no I/O.
+// Package delay reads and writes the annotations of the delete delay, which keeps a released volume
+// for a while: its value on a StorageClass, the copy on a PersistentVolume, and the mark of a
+// temporary volume. provisioning.Settings.DeletionDelay decides which delay applies. The package does
+// no I/O.
 package delay

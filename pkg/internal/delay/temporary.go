@@ -11,7 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Owners returns the kinds in a value of wellknown.AnnTemporaryOwners.
+// Owners parses the StorageClass annotation wellknown.AnnTemporaryOwners. A PVC whose controller has
+// one of these kinds is temporary, and its volume is deleted without the class's delete delay.
 func Owners(value string) (kinds []string) {
 	for kind := range strings.SplitSeq(value, ",") {
 		if trimmed := strings.TrimSpace(kind); trimmed != "" {
@@ -21,13 +22,13 @@ func Owners(value string) (kinds []string) {
 	return kinds
 }
 
-// IsTemporary reports whether pv has no delay, because it still refers to the temporary claim that it was created for.
+// IsTemporary reports whether pv still refers to the temporary PVC that it was created for.
 func IsTemporary(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnTemporary] == string(ref.UID)
 }
 
-// ForNewVolume returns the annotations that the PersistentVolume of the claim gets from its class; nil for none.
+// ForNewVolume returns the annotations that a PVC's new PersistentVolume gets from its class, if any.
 func ForNewVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) map[string]string {
 	var pv metav1.ObjectMeta
 	// A temporary volume gets the copy too, because a tool may move it to a claim that lasts.

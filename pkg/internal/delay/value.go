@@ -18,7 +18,8 @@ const day = 24 * time.Hour
 // ErrInvalid is the error of Parse.
 var ErrInvalid = errors.New("want a duration such as 0, 90m, 72h or 7d")
 
-// Parse returns the length of a delay: a duration of Go that is not negative, and that may begin with whole days.
+// Parse returns the length of a delete delay, which is how long a released volume is kept. The value
+// is a Go duration that isn't negative, and may begin with whole days, as in "1d12h".
 func Parse(value string) (time.Duration, error) {
 	count, rest, hasDays := strings.Cut(value, "d")
 	if !hasDays {
@@ -27,6 +28,7 @@ func Parse(value string) (time.Duration, error) {
 	} else if rest == "" {
 		rest = "0"
 	}
+
 	days, errDays := strconv.ParseUint(count, 10, 16)
 	length, errRest := time.ParseDuration(rest)
 	sum := time.Duration(days)*day + length // It is negative after an overflow.
@@ -50,10 +52,10 @@ func IsValid(value string) bool {
 // InDays reports whether the value is valid and is written with days.
 func InDays(value string) bool { return strings.Contains(value, "d") && IsValid(value) }
 
-// InvalidBeforeDays reports whether a release without support for days would reject the value.
+// InvalidBeforeDays reports whether a version of the sidecar without support for days rejects the value.
 func InvalidBeforeDays(value string) bool { return InDays(value) || !IsValid(value) }
 
-// InHours returns the value as it is copied to a PersistentVolume: without days, which earlier releases cannot read.
+// InHours converts days to hours, so that older versions can read the copy on a PersistentVolume.
 func InHours(value string) string {
 	if !InDays(value) {
 		return value
@@ -77,22 +79,23 @@ func UnknownFlagMayApply(class *storagev1.StorageClass, isFlagKnown bool) bool {
 	return !isFlagKnown && !classDecides
 }
 
-// PredatesDays reports whether a release that knew no days may have kept this released volume without a time limit,
-// because it took the delay for invalid. Those days may have passed long ago, and an upgrade must delete nothing.
+// PredatesDays reports whether an older version may have kept this released volume indefinitely,
+// because it took a delay in days for invalid. Those days may have passed long ago, and an upgrade
+// must not delete anything.
 func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
 	own, hasOwn := pv.Annotations[wellknown.AnnDeleteDelay]
 	if !hasOwn || pv.Status.Phase != corev1.VolumeReleased {
 		return false
 	}
 	if ofClass, annotated := OfClass(class); annotated {
-		// The two may differ, because such a release did not replace one invalid copy by another.
+		// The two may differ, because older versions didn't replace one invalid copy with another.
 		return InDays(ofClass) && InvalidBeforeDays(own)
 	}
 	return InDays(own)
 }
 
-// AsReleased returns pv as it would be if it were released and not being deleted, for asking which delay it would have.
-// The result shares memory with pv, and is read-only.
+// AsReleased returns pv as if it were released and not being deleted, so that the caller can ask which
+// delay it would have. The result shares memory with pv, and is read-only.
 func AsReleased(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	released := *pv
 	released.DeletionTimestamp = nil

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Creation is a running CreateVolume call. Its handle is unknown until it returns, so it has to learn
-// of every deletion that ends meanwhile.
+// Creation is a running CreateVolume call, whose volume a concurrent DeleteVolume call might erase.
+// Its handle is unknown until it returns, so it has to learn of every deletion that ends meanwhile.
 type Creation struct {
 	tracker *Tracker
 	claim   claimUID
@@ -24,7 +24,8 @@ func (t *Tracker) BeginCreation(claim claimUID) *Creation {
 	return c
 }
 
-// MayInherit is Tracker.MayInherit for the time at which the creation began.
+// MayInherit reports whether a DeleteVolume call of an earlier process may still have been running
+// when the creation began.
 func (c *Creation) MayInherit() bool { return c.tracker.mayInheritAt(c.began) }
 
 // Overlaps reports whether the driver may have worked on a deletion of the volume since the creation

@@ -8,13 +8,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// deletion is what is known about the DeleteVolume calls for one volume.
+// deletion is what is known about the DeleteVolume calls for one volume. The driver may keep working
+// on a call that has timed out, so PVCs that would get the same data have to wait.
 type deletion struct {
 	volume provisioning.Volume
-	// announced is set from Begin to End, in any phase. It holds claims back, whatever the phase says.
+	// announced is set between Tracker.Begin and Tracker.End. It makes PVCs wait in any phase.
 	announced bool
 	phase     phase
-	// settles is when the driver is taken to have finished the calls that it has not answered.
+	// settles is when the driver is assumed to have finished the calls that it hasn't answered.
 	settles time.Time
 }
 
@@ -41,7 +42,7 @@ const (
 	settling
 )
 
-// callEnded takes the result of a call that was sent. If that is no answer, it settles at the given time.
+// callEnded records the result of a call that was sent. settles applies if the call got no answer.
 func (d *deletion) callEnded(err error, settles time.Time) {
 	switch {
 	case err == nil:
@@ -78,13 +79,14 @@ func (d *deletion) isUnsettled(at time.Time) bool { return d.phase != finished &
 
 func (d *deletion) isOver(now time.Time) bool { return !d.isOpenEnded() && !d.isUnsettled(now) }
 
-// holdsBack reports whether the volume v must not be created while the driver may be working on the deletion.
+// holdsBack reports whether v must not be created while the driver may be working on the deletion.
 func (d *deletion) holdsBack(v provisioning.Volume) bool {
 	if v.Handle != "" && v.Handle == d.volume.Handle {
 		return true
 	}
 
-	// Each access point of a directory gets its own call, so a claim that waited for all of them might wait without end.
+	// Each EFS access point of a directory gets its own call, so a PVC that waited for all of them
+	// might wait forever.
 	isNeighbor := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
 	return d.volume.Directory.Known && d.volume.Directory.Same(v.Directory) && !isNeighbor
 }

@@ -3,8 +3,9 @@
 // CreateVolume call with the same directory or handle. Its claim would be bound to a volume that is
 // about to vanish.
 //
-// Each side first announces its call and then looks for the other: the deleter with Tracker.Begin, the provisioner with
-// the state of its claim. So at least one of two concurrent calls sees the other, and waits.
+// Each side first announces its call and then looks for the other. The deleter announces with
+// Tracker.Begin, and the provisioner with the state of its claim. So at least one of two concurrent
+// calls sees the other, and waits.
 //
 //   - deletion.go has the phases of one deletion.
 //   - tracker.go has all deletions, and the claims that wait for them.

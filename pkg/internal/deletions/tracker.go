@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// A driver is taken to have finished a call three timeouts after it was cut off, as with CreateVolume operations.
+	// timeoutsToSettle is the number of timeouts after which a call that got no response has settled,
+	// which means that the driver is assumed to have finished it. CreateVolume calls follow the same rule.
 	timeoutsToSettle = 3
 	defaultTimeout   = 10 * time.Second
 	maxTimeout       = time.Minute
@@ -22,29 +23,30 @@ const (
 type (
 	pvUID    = types.UID
 	claimUID = types.UID
-	// pvOrClaimUID identifies a deletion by its PersistentVolume or, if the volume has none, by its claim.
+	// pvOrClaimUID identifies a deletion by its PersistentVolume (PV) or, if it has none, by its PVC.
 	pvOrClaimUID = types.UID
 )
 
-// Tracker knows the DeleteVolume calls that the driver may be working on. The zero value knows of
-// none. Safe for concurrent use.
+// Tracker knows the DeleteVolume calls that the driver may be working on, so that no PVC gets a volume
+// that is being deleted. The zero value is ready to use, and it is safe for concurrent use.
 type Tracker struct {
-	// Timeout is that of DeleteVolume. It must not change after Start. Default: ten seconds.
+	// Timeout is the timeout of DeleteVolume, ten seconds by default. It must not change after Start.
 	Timeout time.Duration
 
 	mu sync.Mutex
 	// started is when this process began to work. No earlier process has called the driver since.
 	started   time.Time
 	deletions map[pvOrClaimUID]*deletion
-	// byHandle has the same deletions, so that an ordinary volume needs no search among those of an outage.
+	// byHandle indexes deletions, so that an ordinary volume needs no search while many are failing.
 	byHandle map[string]map[pvOrClaimUID]*deletion
-	// notInherited has the released PersistentVolumes for which no earlier process can have called DeleteVolume.
+	// notInherited has the released PVs for which no earlier process can have called DeleteVolume.
 	notInherited map[pvUID]bool
 	// erased has those of them whose volume this process has deleted.
 	erased map[pvUID]bool
 	// waiters are the claims that wait for a deletion.
 	waiters map[claimUID]waiter
-	repeat  func(pvName string)
+	// repeat is the function that OnAwaited has registered.
+	repeat func(pvName string)
 	// creations are the running CreateVolume calls.
 	creations map[claimUID]*Creation
 	// pruned is when the deletions that have settled were last dropped.
@@ -57,7 +59,7 @@ type waiter struct {
 	wake     func(claim claimUID)
 }
 
-// Start says that this process begins to work. Only the first call counts.
+// Start records that this process begins to work. Only the first call counts.
 func (t *Tracker) Start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -66,8 +68,8 @@ func (t *Tracker) Start() {
 	}
 }
 
-// OnAwaited registers the function that repeats the deletion of a PersistentVolume at once, because a claim has begun
-// to wait for it.
+// OnAwaited registers a function that repeats the deletion of a PV at once. It is called when a claim
+// begins to wait for that deletion.
 func (t *Tracker) OnAwaited(repeat func(pvName string)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -90,15 +92,16 @@ func (t *Tracker) mayInheritAt(at time.Time) bool {
 	return at.Before(t.settledAfter(t.started))
 }
 
-// Begin announces a DeleteVolume call for v. The caller then checks that no volume with the same data is being created,
-// and calls End whether or not it sends the call.
+// Begin announces a DeleteVolume call for v. The caller must then check that no volume with the same
+// data is being created, and call End whether or not it sends the call.
 func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d := t.deletions[uid]
 	if d == nil {
 		d = &deletion{}
-		if v.PV != nil && !t.notInherited[uid] { // What this process deletes, an earlier one may have begun to delete.
+		if v.PV != nil && !t.notInherited[uid] {
+			// An earlier process may have begun the same deletion.
 			d.phase = inherited
 			d.settles = t.settledAfter(t.started)
 		}
@@ -110,7 +113,7 @@ func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	t.add(uid, d)
 }
 
-// add stores a deletion. mu is held.
+// add stores a deletion. The caller must hold mu.
 func (t *Tracker) add(uid pvOrClaimUID, d *deletion) {
 	sameHandle := t.byHandle[d.volume.Handle]
 	put(&sameHandle, uid, d)
@@ -118,7 +121,7 @@ func (t *Tracker) add(uid pvOrClaimUID, d *deletion) {
 	put(&t.deletions, uid, d)
 }
 
-// remove undoes add. mu is held.
+// remove undoes add. The caller must hold mu.
 func (t *Tracker) remove(uid pvOrClaimUID, d *deletion) {
 	delete(t.deletions, uid)
 	delete(t.byHandle[d.volume.Handle], uid)
@@ -127,8 +130,8 @@ func (t *Tracker) remove(uid pvOrClaimUID, d *deletion) {
 	}
 }
 
-// End ends what Begin has announced. sent reports that the call was sent, and err is then its result. Only
-// the first End counts.
+// End completes what Begin has announced. sent reports that the call was sent, and err is then its
+// result. Only the first End counts.
 func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
 	t.change(uid, func(d *deletion) {
 		wasCalled := d.announced && sent
@@ -155,8 +158,8 @@ func (t *Tracker) HasErased(pv pvUID) bool {
 	return t.erased[pv]
 }
 
-// Missed says that the deleter has missed the repeat of an unanswered call: its attempt has failed
-// before Begin, or no other attempt follows. Claims then wait only until that call has settled.
+// Missed records that an unanswered call isn't repeated for now, because the deleter's attempt has
+// failed before Begin, or no other attempt follows. Claims then wait only until that call has settled.
 func (t *Tracker) Missed(pv pvUID) { t.change(pv, (*deletion).cancelRepeat) }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
@@ -165,8 +168,8 @@ func WasSent(err error) bool {
 	return !classified || known.Outcome != outcome.Unchanged
 }
 
-// Idle says that the deleter does not call DeleteVolume for a released PersistentVolume for now, and that no earlier
-// process can have. A call of this process that got no answer still counts until it has settled.
+// Idle records that the deleter won't call DeleteVolume for a released PV for now, and that no earlier
+// process can have called it. An unanswered call of this process still counts until it has settled.
 func (t *Tracker) Idle(pv pvUID) {
 	t.mu.Lock()
 	put(&t.notInherited, pv, true)
@@ -174,8 +177,8 @@ func (t *Tracker) Idle(pv pvUID) {
 	t.change(pv, (*deletion).becomeIdle)
 }
 
-// Forget is Idle for a PersistentVolume that is gone or no longer released, and for a claim whose operation has ended.
-// It also frees their memory.
+// Forget is Idle for a PV that is gone or no longer released, and for a claim whose provisioning has
+// ended. It also frees their memory.
 func (t *Tracker) Forget(uid pvOrClaimUID) {
 	t.change(uid, (*deletion).becomeIdle)
 	t.mu.Lock()
@@ -194,7 +197,7 @@ func (t *Tracker) Forget(uid pvOrClaimUID) {
 	}
 }
 
-// dropIfOver frees a deletion that can't concern any claim. mu is held.
+// dropIfOver frees a deletion that can't concern any claim. The caller must hold mu.
 func (t *Tracker) dropIfOver(uid pvOrClaimUID, now time.Time) {
 	d := t.deletions[uid]
 	if !d.isOver(now) {
@@ -208,7 +211,7 @@ func (t *Tracker) dropIfOver(uid pvOrClaimUID, now time.Time) {
 	t.remove(uid, d)
 }
 
-// change applies a change to a deletion, if there is one, and wakes the claims whose wait has become shorter.
+// change updates a deletion, if there is one, and wakes the claims whose wait has become shorter.
 func (t *Tracker) change(uid pvOrClaimUID, apply func(*deletion)) {
 	var woken []func()
 	t.mu.Lock()
@@ -223,20 +226,22 @@ func (t *Tracker) change(uid pvOrClaimUID, apply func(*deletion)) {
 		}
 	}
 	t.mu.Unlock()
+
 	for _, wake := range woken {
 		wake()
 	}
 }
 
-// Await returns the name of a volume that has the directory or the handle of v and that the driver may be deleting;
-// empty for none. v is the volume that the claim asks for. The claim must ask again at until, or when wake is called.
+// Await checks whether a claim must wait before it gets the volume v. It returns the name of a volume
+// with the same directory or handle that the driver may be deleting, or "" if there is none. The claim
+// must then ask again at until, or when wake is called.
 //
 // released are the volumes with that data for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
 	claim claimUID, v provisioning.Volume, released []provisioning.Volume, wake func(claim claimUID),
 ) (doomed string, until time.Time) {
 	var repeat func(pvName string)
-	defer func() { // after the lock is released
+	defer func() { // This runs after mu is unlocked.
 		if repeat != nil {
 			repeat(doomed)
 		}
@@ -269,7 +274,8 @@ func (t *Tracker) Await(
 	return "", time.Time{}
 }
 
-// presume adds the deletions of which nothing better is known. mu is held.
+// presume assumes that an earlier process has begun to delete each released volume of which nothing
+// else is known. The caller must hold mu.
 func (t *Tracker) presume(released []provisioning.Volume) {
 	for _, other := range released {
 		if uid := other.PV.UID; !t.notInherited[uid] && t.deletions[uid] == nil {
@@ -278,7 +284,7 @@ func (t *Tracker) presume(released []provisioning.Volume) {
 	}
 }
 
-// IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim in turn.
+// IsWaiting reports whether the claim waits for a deletion, which must then not wait for the claim.
 func (t *Tracker) IsWaiting(claim claimUID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -303,6 +309,7 @@ func (t *Tracker) isAwaited(pv pvUID) bool {
 	return false
 }
 
+// put sets a key of a map, which it creates if necessary.
 func put[K comparable, V any](m *map[K]V, key K, value V) {
 	if *m == nil {
 		*m = map[K]V{}

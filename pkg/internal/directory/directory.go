@@ -2,17 +2,18 @@ package directory
 
 import "path"
 
-// Family is a kind of driver that can give several volumes one directory.
+// Family is a kind of CSI driver that can give several volumes the same directory, so that
+// DeleteVolume for one of them erases the data of the others.
 type Family uint8
 
 // The families. The zero value is that of all other drivers.
 const (
 	// FileServer is NFS and SMB. DeleteVolume erases the directory.
 	FileServer Family = iota + 1
-	// Azure is Azure Files and Azure Blob. DeleteVolume erases the share or the container, also a fixed one.
+	// Azure is Azure Files and Azure Blob. DeleteVolume erases the share or container, even a fixed one.
 	Azure
-	// AccessPoint is EFS. DeleteVolume removes the access point, and erases the directory only by an option of the
-	// driver, which the sidecar cannot see.
+	// AccessPoint is EFS. DeleteVolume removes the access point. Whether it also erases the directory
+	// depends on an option of the driver, which the sidecar can't see.
 	AccessPoint
 	// Filer is SeaweedFS. DeleteVolume erases the path that is the handle.
 	Filer
@@ -23,21 +24,24 @@ const (
 	StaticNFS
 )
 
-// Directory is where a volume has its data. The zero value is none.
+// Directory is where a volume has its data. The zero value means that it has no directory.
 type Directory struct {
 	Family Family
 	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
 	Host string
-	// Secret stands for a Host that the PersistentVolume does not name: DeleteVolume may take it from this Secret.
+	// Secret stands in for a Host that the PV doesn't name, because DeleteVolume may read the host
+	// from it.
 	Secret string
 	// Path has no slash at either end.
 	Path string
-	// Known reports that the driver creates and deletes exactly this directory. A volume that only uses it, as a static
-	// one does, has a Path too.
+	// Known reports that the driver creates and deletes exactly this directory. It is false for a
+	// volume that only uses the Path, such as a static one.
 	Known bool
-	// Archives reports that DeleteVolume renames the directory instead of erasing it, and Retains that it leaves it alone.
-	Archives, Retains bool
-	// Confirmed reports that the volume handle agrees with Archives or Retains, which come from an attribute.
+	// Archives reports that DeleteVolume renames the directory instead of erasing it.
+	Archives bool
+	// Retains reports that DeleteVolume leaves the directory alone.
+	Retains bool
+	// Confirmed reports that the handle agrees with Archives or Retains, which come from an attribute.
 	Confirmed bool
 	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only then
 	// does a StaticNFS volume count. Earlier, its usual Retain would end the delay. And without a delay,
@@ -62,16 +66,17 @@ func (d Directory) Keeps() int {
 	return 0
 }
 
-// Same reports whether two volumes have one directory, and one of them creates and deletes it. A volume without a host
-// matches each host, and one without a Secret each Secret.
+// Same reports whether two volumes have the same directory, and one of them creates and deletes it. An
+// empty Host or Secret matches any other.
 func (d Directory) Same(other Directory) bool {
 	return matches(d.Host, other.Host) && matches(d.Secret, other.Secret) && d.samePath(other)
 }
 
 func matches(a, b string) bool { return a == b || a == "" || b == "" }
 
-// MayErase reports whether DeleteVolume for a volume in d may erase the other directory. Beside the same directory, that
-// is the same path on another file server or under another Secret: either may be a second name for the same host.
+// MayErase reports whether DeleteVolume for a volume in d may erase the other directory. That includes
+// the same path on another file server or under another Secret, because either may be an alias of the
+// same host.
 func (d Directory) MayErase(other Directory) bool {
 	if other.Family == StaticNFS && d.AfterDelay {
 		other.Family = FileServer

@@ -1,4 +1,5 @@
-// Package directory tells in which directory a volume has its data, for the few families of drivers that can give
-// several volumes the same one. It reads only what a request or a PersistentVolume shows for certain: a volume of any
-// other driver has no directory. The package does no I/O.
+// Package directory tells in which directory a volume has its data, for the few families of CSI
+// drivers that can give several volumes the same one. It reads only what a request or a
+// PersistentVolume shows for certain, so a volume of any other driver has no directory. The package
+// does no I/O.
 package directory

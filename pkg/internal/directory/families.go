@@ -12,7 +12,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The parameters and volume attributes that name a directory. The drivers accept them in any case.
+// These StorageClass parameters and volume attributes name the directory in which a CSI driver keeps a
+// volume's data. The drivers match them case-insensitively.
 const (
 	keyServer   = "server"
 	keySource   = "source"
@@ -36,14 +37,16 @@ const (
 
 const claimNamePlaceholder = "${pvc.metadata.name}"
 
-// family is a row of the table of drivers.
+// family describes how one kind of driver names its directories.
 type family struct {
 	// namedBy are the parameters with which a request names a directory.
 	namedBy []string
-	// placeholders are those for the name of the claim, its namespace, and the name of the volume.
+	// These are the driver's placeholders for the PVC's name, its namespace and the volume's name.
 	// They are empty if the driver has none.
-	claimName, claimNamespace, volumeName string
-	// applies, optional, reports whether a request with that parameter and value is for a driver of this family.
+	claimName      string
+	claimNamespace string
+	volumeName     string
+	// applies reports whether a request with that value is for a driver of this family. It is optional.
 	applies func(parameters values, value string) bool
 	// ofRequest returns the directory for the value of that parameter, whose placeholders are filled in.
 	ofRequest func(parameters values, named string) Directory
@@ -53,25 +56,31 @@ type family struct {
 
 var families = [...]family{
 	{
-		namedBy:   []string{keySubDir},
-		claimName: claimNamePlaceholder, claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
-		applies:   isForFileServer,
-		ofRequest: func(parameters values, subDir string) Directory { return onFileServer(parameters, subDir, true) },
-		ofPV:      fileServerOfPV,
+		namedBy:        []string{keySubDir},
+		claimName:      claimNamePlaceholder,
+		claimNamespace: "${pvc.metadata.namespace}",
+		volumeName:     "${pv.metadata.name}",
+		applies:        isForFileServer,
+		ofRequest:      func(parameters values, subDir string) Directory { return onFileServer(parameters, subDir, true) },
+		ofPV:           fileServerOfPV,
 	},
 	{
-		namedBy:   []string{keyShareName, keyContainerName},
-		claimName: claimNamePlaceholder, claimNamespace: "${pvc.metadata.namespace}", volumeName: "${pv.metadata.name}",
+		namedBy:        []string{keyShareName, keyContainerName},
+		claimName:      claimNamePlaceholder,
+		claimNamespace: "${pvc.metadata.namespace}",
+		volumeName:     "${pv.metadata.name}",
 		ofRequest: func(parameters values, share string) Directory {
 			return at(Azure, parameters.get(keyAccount), share, true)
 		},
 		ofPV: azureOfPV,
 	},
 	{
-		namedBy:   []string{keyPattern},
-		claimName: "${.PVC.name}", claimNamespace: "${.PVC.namespace}", volumeName: "${.PV.name}",
-		ofRequest: accessPointOfRequest,
-		ofPV:      accessPointOfPV,
+		namedBy:        []string{keyPattern},
+		claimName:      "${.PVC.name}",
+		claimNamespace: "${.PVC.namespace}",
+		volumeName:     "${.PV.name}",
+		ofRequest:      accessPointOfRequest,
+		ofPV:           accessPointOfPV,
 	},
 	{
 		namedBy:   []string{keyVolName},
@@ -108,14 +117,14 @@ func IsStaticNFS(pv *corev1.PersistentVolume) bool {
 	return pv.Spec.NFS != nil && pv.Annotations[wellknown.AnnProvisionedBy] == ""
 }
 
-// OfRequest returns the directory that the parameters of a CreateVolume request name, if other claims can get it too.
+// OfRequest returns the directory that a CreateVolume request names, if other PVCs can get it too.
 func OfRequest(parameters map[string]string) Directory {
 	d, _ := named(parameters)
 	return d
 }
 
-// ReusedBy returns the parameter that lets a request get the directory of another claim; empty if there is none. The
-// parameters are those of the request or of its StorageClass.
+// ReusedBy returns the parameter that lets a request get the directory of another PVC, or "" if there
+// is none. The parameters are those of the request or of its StorageClass.
 func ReusedBy(parameters map[string]string) string {
 	_, parameter := named(parameters)
 	return parameter
@@ -153,7 +162,7 @@ func (f *family) fillIn(value string, parameters values) string {
 		return value
 	}
 
-	// A driver fills in only what the request carries, and takes any other placeholder for a part of the name.
+	// A driver fills in only what the request carries, and takes any other placeholder literally.
 	if name, carried := parameters[wellknown.ParamClaimName]; carried {
 		value = strings.ReplaceAll(value, f.claimName, name)
 	}
@@ -163,8 +172,8 @@ func (f *family) fillIn(value string, parameters values) string {
 	return value
 }
 
-// Annotation returns the value of wellknown.AnnDirectory for the volume of a request; empty if it needs none, because
-// it has no directory or because its PersistentVolume shows that anyway.
+// Annotation returns the value of wellknown.AnnDirectory for the volume of a request. It returns "" if
+// the volume has no directory, or if its PersistentVolume shows that anyway.
 func Annotation(parameters map[string]string) string {
 	if d := OfRequest(parameters); d.Family == AccessPoint {
 		return d.Host + ":/" + d.Path
@@ -172,8 +181,8 @@ func Annotation(parameters map[string]string) string {
 	return ""
 }
 
-// ReusesAccessPoint reports whether EFS may answer a request with these parameters with the access point of a claim that
-// has the same name in another cluster.
+// ReusesAccessPoint reports whether these parameters let EFS return the access point of a PVC that has
+// the same name in another cluster.
 func ReusesAccessPoint(parameters map[string]string) bool {
 	reuses, _ := strconv.ParseBool(values(parameters).get("reuseAccessPoint"))
 	return reuses
@@ -228,12 +237,16 @@ func OnDeleteOfPV(pv *corev1.PersistentVolume) string {
 
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
-	read := [...]string{keyServer, keySource, keyShare, keySubDir, keyOnDelete, keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters}
+	read := [...]string{
+		keyServer, keySource, keyShare, keySubDir, keyOnDelete,
+		keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters,
+	}
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
 }
 
-// isForFileServer tells NFS and SMB from the drivers for which subDir is only the parent of each volume's own directory.
-// A subDir that is named after the claim counts in any case, because a mistake there would cost data.
+// isForFileServer distinguishes NFS and SMB from drivers for which subDir is only the parent of each
+// volume's directory. A subDir that is named after the PVC always counts, because a mistake would cost
+// data.
 func isForFileServer(parameters values, subDir string) bool {
 	return namesServer(parameters) || strings.Contains(subDir, claimNamePlaceholder)
 }
@@ -246,14 +259,15 @@ func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	subDir := strings.Trim(attributes.get(keySubDir), "/")
-	// DeleteVolume gets only the handle, so the driver can delete the directory only if the handle names it.
+	// DeleteVolume gets only the handle, so the driver can delete the directory only if that names it.
 	inHandle := subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)
 	d := onFileServer(attributes, subDir, inHandle)
 	d.Confirmed = d.Known && OnDeleteOfPV(pv) != ""
 	return d
 }
 
-// onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source is //server/share.
+// onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source has
+// the form //server/share.
 func onFileServer(v values, subDir string, known bool) Directory {
 	source := strings.TrimLeft(strings.ReplaceAll(v.get(keySource), `\`, "/"), "/")
 	host, inSource, _ := strings.Cut(source, "/")
@@ -272,7 +286,8 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	if share == "" {
 		return Directory{}
 	}
-	// The attribute may still have its placeholders. The handle, group#account#share#…, has what DeleteVolume erases.
+	// The attribute may still have its placeholders, but the handle (group#account#share#…) names the
+	// share that DeleteVolume erases.
 	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
 		return azureShare(pv, fields[1], fields[2])
 	}
@@ -297,7 +312,8 @@ func deletionSecret(pv *corev1.PersistentVolume) string {
 	return pv.Annotations[wellknown.AnnDeletionSecretNamespace] + "/" + name
 }
 
-// accountOfSecret returns the account of an in-tree volume, which only the usual name of its Secret shows; else "".
+// accountOfSecret returns the storage account of an in-tree Azure volume if its Secret has the usual
+// name. Otherwise it returns "".
 func accountOfSecret(name string) string {
 	rest, hasPrefix := strings.CutPrefix(name, "azure-storage-account-")
 	account, hasSuffix := strings.CutSuffix(rest, "-secret")
@@ -314,7 +330,7 @@ func accessPointOfRequest(parameters values, pattern string) Directory {
 	return at(AccessPoint, parameters.get(keyFileSystem), path.Join(parameters.get(keyBasePath), pattern), true)
 }
 
-// accessPointOfPV reads the annotation, because neither the handle nor the attributes of EFS show the directory.
+// accessPointOfPV reads the annotation, because no handle or attribute of EFS shows the directory.
 func accessPointOfPV(pv *corev1.PersistentVolume) Directory {
 	fileSystem, directory, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
 	return at(AccessPoint, fileSystem, directory, true)
@@ -353,7 +369,7 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 	return at(Filer, "", attribute, false)
 }
 
-// at returns the directory in the one spelling that is compared; none if the path is empty.
+// at returns a Directory in the normalized form that is compared, or the zero value if the path is empty.
 func at(f Family, host, directory string, known bool) Directory {
 	if directory == "" {
 		return Directory{}
@@ -367,11 +383,12 @@ func at(f Family, host, directory string, known bool) Directory {
 // values are parameters or volume attributes.
 type values map[string]string
 
-// get returns the value of the key in any case.
+// get returns the value of the key, which it matches case-insensitively.
 func (v values) get(key string) (value string) {
 	for spelling, found := range v {
 		if len(spelling) == len(key) && strings.EqualFold(spelling, key) {
-			value = max(value, found) // If a key has two spellings, the choice must not depend on the order of the map.
+			// If a key has two spellings, the choice must not depend on the order of the map.
+			value = max(value, found)
 		}
 	}
 	return value

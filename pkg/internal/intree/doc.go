@@ -1,2 +1,3 @@
-// Package intree judges the PersistentVolumes of in-tree plugins together with their CSI form.
+// Package intree decides whether a PersistentVolume belongs to another node, taking into account that
+// an in-tree volume may have other topology keys once it is translated to CSI.
 package intree

@@ -1,4 +1,5 @@
-// Package pvpatch sends the patches of package rebind, and tells why one was forbidden.
+// Package pvpatch sends the merge patches that package rebind builds for PersistentVolumes, and finds
+// out whether RBAC has forbidden one.
 package pvpatch
 
 import (
@@ -18,7 +19,9 @@ import (
 
 // Apply patches the PersistentVolume with that name, and returns the result. The error is a Conflict
 // if it has changed since it was read.
-func Apply(ctx context.Context, client kubernetes.Interface, name string, patch rebind.Patch) (pv *corev1.PersistentVolume, err error) {
+func Apply(
+	ctx context.Context, client kubernetes.Interface, name string, patch rebind.Patch,
+) (pv *corev1.PersistentVolume, err error) {
 	body, err := json.Marshal(patch)
 	if err == nil {
 		pv, err = client.CoreV1().PersistentVolumes().Patch(ctx, name, types.MergePatchType, body, metav1.PatchOptions{})
