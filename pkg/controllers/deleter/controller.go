@@ -26,8 +26,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
-// Controller calls the CSI driver's DeleteVolume for each released PersistentVolume (PV) whose reclaim
-// policy is Delete, and then removes the PV. Create it with New.
+// Controller deletes the volume of a released PersistentVolume (PV) whose reclaim policy is Delete,
+// and then the PV. Package guard may postpone that, or keep the volume. Create it with New.
 type Controller struct {
 	reader       *lookup.Reader
 	cache        lookup.Cache
@@ -142,7 +142,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
-	// This must follow OnPV, or the state of a PV that watchClasses reviews could miss its delete event.
+	// This must follow OnPV, so that the state kept for the PVs it reviews is freed when they go.
 	errClass := c.watchClasses(stop)
 	var errClaim error
 	if claims, ok := c.informers.(claimEvents); ok {
@@ -167,10 +167,10 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// afterRecords returns a gate that blocks the queue until the provisioner has read the Leases in which
-// earlier processes recorded their CreateVolume calls, because the driver may still be creating or
-// cloning a volume. If that read keeps failing, the provisioner logs it and gives up. The gate then
-// calls next, which may be nil.
+// afterRecords returns a gate that blocks the queue until the provisioner has read the Leases in
+// which earlier processes recorded their CreateVolume calls, because the driver may still be creating
+// or cloning a volume. If that read keeps failing, the provisioner logs it and gives up. In both
+// cases the gate goes on to next, which may be nil.
 func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		c.provisioner.AwaitRecords(ctx)

@@ -10,9 +10,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// deleteVolume calls the CSI driver's DeleteVolume, and then removes the PersistentVolume (PV). The
-// caller has found that the guards, which are the checks in package guard, permit that for the cached
-// objects.
+// deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV), if the guards
+// (the checks in package guard) permit that for the live objects, as they have for the cached ones.
 func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
 	pv := in.pv
 	next, called := c.callIfConfirmed(ctx, in)
@@ -70,8 +69,8 @@ func (c *Controller) cachesStillPermit(planned *corev1.PersistentVolume) bool {
 	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == guard.Delete
 }
 
-// spareVolume handles every pair of cached and live verdicts other than Delete and Delete. It waits,
-// or leaves the data to a twin, which is another volume that shares it. No case deletes the volume.
+// spareVolume handles every pair of cached and live verdicts other than Delete and Delete. No case
+// deletes the volume. Keep and HandOver leave the data to a twin, which is another volume that has it.
 func (c *Controller) spareVolume(ctx context.Context, in *intent, live judgement) loop.Result {
 	isConfirmed := live.Action == in.cached.Action
 	// A live Keep without a warning means that a twin has Retain, which needs no confirmation.

@@ -1,8 +1,7 @@
 // Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV. The
 // checks in package guard, called guards, decide whether a volume may be deleted. They are evaluated
-// against the informer caches, against live objects from the API server, and against the caches again.
-// The driver is called only if every verdict is Delete. docs/design/deletion.md has the rules and
-// their reasons.
+// against the informer caches, against live objects, and against the caches again. The driver is called
+// only if every verdict is Delete. docs/design/deletion.md has the rules and their reasons.
 //
 // # An ordinary deletion
 //

@@ -58,8 +58,8 @@ func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	return live.readAttachment(ctx, twin)
 }
 
-// readSuccessor reads the PV of a new PVC that has the name of the deleted one, if the cache lacks
-// that PV. Another process may give the directory to that PVC faster than the watch reports it.
+// readSuccessor reads the uncached PV of a new PVC that has the name of the deleted one, if the volume
+// has a directory. Another process may give that to the new PVC faster than the watch reports it.
 func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) error {
 	successor := live.claims[guard.ClaimOf(live.pv)]
 	isBound := successor != nil && successor.Spec.VolumeName != ""
@@ -69,7 +69,7 @@ func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) er
 	return nil
 }
 
-// sharing returns the twins of v, in their live version where one was read.
+// sharing returns the twins of v that were read and, unless onlyTwins is set, the other cached ones.
 func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.Volume) {
 	if !live.onlyTwins {
 		sharing = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {

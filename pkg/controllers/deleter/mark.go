@@ -19,8 +19,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// A recreated PVC can get its released PersistentVolume (PV) back. To end that before DeleteVolume,
-// the deleter marks the PV with the annotation deletion-begun, and waits until its cache shows the mark.
+// A recreated PVC may get its released PersistentVolume (PV) back. If the class rebinds or the volume
+// has had a delete delay, the deleter therefore marks the PV with the annotation deletion-begun
+// before DeleteVolume, and waits until its cache shows the mark.
 
 // markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
 // are too old, and the watch's event starts a new attempt. It is short, because a lagging cache that
@@ -56,8 +57,7 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 	}
 
 	// If the sidecar may not patch PVs, it can't give the volume to a PVC either. But an admission
-	// policy may refuse only the mark, also with a 403, which is harmless only if the class doesn't
-	// rebind.
+	// policy may refuse just the mark, also with a 403. That is harmless only without rebinding.
 	lacksPermission := pvpatch.LacksPermission(ctx, c.pvAccess, err)
 	isHarmless := apierr.Refused(err) && !rebind.Enabled(judged.class)
 	if !lacksPermission && !isHarmless {

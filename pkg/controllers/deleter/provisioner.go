@@ -30,9 +30,8 @@ type Creations interface {
 	// UnsavedPV returns the name of a PV that is about to be created with this handle for another
 	// claim, or "" if there is none.
 	UnsavedPV(handle string, claim types.UID) string
-	// OperationEnded reports whether the claim's CreateVolume calls are no longer recorded in a Lease.
-	// If it returns false, the functions passed to OnOperationChange are called when that may have
-	// changed.
+	// OperationEnded reports whether the claim's CreateVolume calls are no longer recorded in a
+	// Lease. If it returns false, the callbacks of OnOperationChange run when that may have changed.
 	OperationEnded(claim types.UID) bool
 	OnOperationChange(changed func(claim types.UID))
 }

@@ -54,9 +54,8 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 		if c.pvFinalizers.Denied() {
 			return nil
 		}
-		// This process or the sidecar of another node may have added the finalizer since pv was
-		// cached. Nobody can add it now, because the API server rejects new finalizers on a
-		// Terminating object.
+		// This process or another node's sidecar may have added the finalizer since pv was cached. Nobody
+		// can add it now, because the API server rejects new finalizers on a Terminating object.
 		live, err := c.reader.LivePV(ctx, pv)
 		if err != nil || live == nil || !slices.Contains(live.Finalizers, wellknown.FinalizerPV) {
 			return err

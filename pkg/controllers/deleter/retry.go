@@ -55,9 +55,8 @@ func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
 		return loop.Requeue()
 	}
-	// A PVC waits until the driver confirms the deletion, so a long backoff would delay it needlessly.
-	// The backoff still grows, or a driver that keeps responding with Aborted would be called every
-	// second.
+	// A PVC waits until the driver confirms the deletion, so a long backoff would delay it needlessly. It
+	// still grows, or a driver that keeps responding with Aborted would be called every second.
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
 	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))
 }

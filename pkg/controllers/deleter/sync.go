@@ -15,8 +15,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// sync processes one key of the workqueue. If the PersistentVolume (PV) of that name is released and
-// no guard (a check in package guard) objects, it deletes the volume, and then the PV.
+// sync processes one key of the workqueue. It deletes the volume of that PersistentVolume (PV) once,
+// and then the PV, if the PV is released and the guards (the checks in package guard) permit it.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	c.reportVanished(ctx, name)
 	pv := c.cache.PV(name)

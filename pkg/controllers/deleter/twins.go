@@ -29,7 +29,7 @@ func (c *Controller) leaveToTwin(ctx context.Context, in *intent) loop.Result {
 	return c.spareVolume(ctx, in, c.judgeLive(in.objects))
 }
 
-// keep removes a PV whose data a twin has and won't delete. Only the first attempt records an event.
+// keep removes a PV whose data a twin has and won't delete. A retry doesn't repeat the event about that.
 func (c *Controller) keep(ctx context.Context, pv *corev1.PersistentVolume, j judgement) loop.Result {
 	var isRepeat bool
 	c.states.update(pv.UID, pv.Name, func(s *state) {

@@ -116,7 +116,8 @@ func (c *Controller) hasChangedInCache(uid types.UID, before []*guard.Twin) bool
 	})
 }
 
-// reportWait records an event that says what the deletion waits for. It repeats one only as a reminder.
+// reportWait records an event that says what the deletion waits for, unless that would repeat the
+// last one and no reminder is due.
 func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) {
 	verdict := judged.Verdict
 	if verdict.InOwnDelay() && judged.facts.Postponement > 0 {
@@ -151,7 +152,7 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 	}
 }
 
-// isShortWait reports whether the deletion has waited for less than quietWait since the first call.
+// isShortWait reports whether the wait is still within quietWait. Its first use starts that time.
 func (c *Controller) isShortWait(pv *corev1.PersistentVolume) bool {
 	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.waitingSince = cmp.Or(s.waitingSince, time.Now()) })
 	return time.Since(s.waitingSince) < quietWait

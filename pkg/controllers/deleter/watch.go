@@ -66,8 +66,7 @@ func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
 		if wasReleased { // It is claimed again or has Retain, so its twins can rely on it.
 			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
 		}
-		// If a PVC creates an erased volume again, the provisioner must still know that this PV won't
-		// delete it.
+		// If a PVC recreates an erased volume, the provisioner must know that this PV won't delete it.
 		if wasReleased && !c.deletions.HasErased(now.UID) {
 			c.deletions.Forget(now.UID)
 		}
@@ -172,8 +171,7 @@ func (c *Controller) queueWithTwins(pv *corev1.PersistentVolume) {
 	c.queue.Add(pv.Name)
 }
 
-// queueWaitingFor queues the PVs that wait for the twin with that UID, or for the provisioning of that
-// PVC.
+// queueWaitingFor queues the PVs that wait for the twin, or the PVC's provisioning, with that UID.
 func (c *Controller) queueWaitingFor(object types.UID) {
 	c.queueAll(c.states.takeWaiting(wakeUps{awaited: object}))
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Owners parses the StorageClass annotation wellknown.AnnTemporaryOwners. A PVC whose controller has
-// one of these kinds is temporary, and its volume is deleted without the class's delete delay.
+// Owners parses the StorageClass annotation wellknown.AnnTemporaryOwners. If the controller of a PVC
+// has one of these kinds when its volume is created, that volume is marked as temporary.
 func Owners(value string) (kinds []string) {
 	for kind := range strings.SplitSeq(value, ",") {
 		if trimmed := strings.TrimSpace(kind); trimmed != "" {
@@ -22,7 +22,8 @@ func Owners(value string) (kinds []string) {
 	return kinds
 }
 
-// IsTemporary reports whether pv still refers to the temporary PVC that it was created for.
+// IsTemporary reports whether pv still refers to the temporary PVC that it was created for. Such a
+// volume has no delete delay, whatever its class, its annotation or --delete-delay says.
 func IsTemporary(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnTemporary] == string(ref.UID)

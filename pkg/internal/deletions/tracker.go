@@ -27,8 +27,8 @@ type (
 	pvOrClaimUID = types.UID
 )
 
-// Tracker knows the DeleteVolume calls that the driver may be working on, so that no PVC gets a volume
-// that is being deleted. The zero value is ready to use, and it is safe for concurrent use.
+// Tracker knows the DeleteVolume calls that the driver may be working on, so that PVCs can wait instead
+// of getting a volume that is being deleted. The zero value is ready, and safe for concurrent use.
 type Tracker struct {
 	// Timeout is the timeout of DeleteVolume, ten seconds by default. It must not change after Start.
 	Timeout time.Duration
@@ -68,8 +68,8 @@ func (t *Tracker) Start() {
 	}
 }
 
-// OnAwaited registers a function that repeats the deletion of a PV at once. It is called when a claim
-// begins to wait for that deletion.
+// OnAwaited registers a function that repeats the deletion of a PV at once. It is called when the
+// first claim begins to wait for the repeat of an unanswered call.
 func (t *Tracker) OnAwaited(repeat func(pvName string)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -3,7 +3,7 @@ package directory
 import "path"
 
 // Family is a kind of CSI driver that can give several volumes the same directory, so that
-// DeleteVolume for one of them erases the data of the others.
+// DeleteVolume for one of them may erase the data of the others.
 type Family uint8
 
 // The families. The zero value is that of all other drivers.
@@ -29,8 +29,7 @@ type Directory struct {
 	Family Family
 	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
 	Host string
-	// Secret stands in for a Host that the PV doesn't name, because DeleteVolume may read the host
-	// from it.
+	// Secret stands in for a Host that the PV doesn't name. DeleteVolume may take the host from it.
 	Secret string
 	// Path has no slash at either end.
 	Path string
@@ -75,8 +74,7 @@ func (d Directory) Same(other Directory) bool {
 func matches(a, b string) bool { return a == b || a == "" || b == "" }
 
 // MayErase reports whether DeleteVolume for a volume in d may erase the other directory. That includes
-// the same path on another file server or under another Secret, because either may be an alias of the
-// same host.
+// the same path on another file server or under another Secret, because either may be the same host.
 func (d Directory) MayErase(other Directory) bool {
 	if other.Family == StaticNFS && d.AfterDelay {
 		other.Family = FileServer

@@ -1,5 +1,4 @@
-// Package directory tells in which directory a volume has its data, for the few families of CSI
-// drivers that can give several volumes the same one. It reads only what a request or a
-// PersistentVolume shows for certain, so a volume of any other driver has no directory. The package
-// does no I/O.
+// Package directory tells in which directory a volume has its data, for the few families of CSI drivers
+// that can give several volumes the same one. It reads only what a request or a PersistentVolume shows
+// for certain, so a volume of any other driver has no directory. It does no I/O.
 package directory

@@ -244,9 +244,8 @@ func ReadsAttribute(key string) bool {
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
 }
 
-// isForFileServer distinguishes NFS and SMB from drivers for which subDir is only the parent of each
-// volume's directory. A subDir that is named after the PVC always counts, because a mistake would cost
-// data.
+// isForFileServer tells NFS and SMB apart from drivers for which subDir is only the parent of each
+// volume's directory. A subDir named after the PVC always counts, because a mistake would cost data.
 func isForFileServer(parameters values, subDir string) bool {
 	return namesServer(parameters) || strings.Contains(subDir, claimNamePlaceholder)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Facts are everything that decides whether the volume of a PersistentVolume (PV) may be deleted. They
-// are read-only.
+// Facts are what the guards, which are the conditions for DeleteVolume, need to know about a
+// PersistentVolume (PV) and its volume. They are read-only.
 type Facts struct {
 	Settings provisioning.Settings
 	Now      time.Time
@@ -33,8 +33,7 @@ type Facts struct {
 	// Attachment is a VolumeAttachment of the volume, or nil if it has none.
 	Attachment *storagev1.VolumeAttachment
 
-	// Recorded reports that the volume's CreateVolume calls haven't ended, or that a Lease still lists
-	// them.
+	// Recorded reports that the volume's CreateVolume calls haven't ended, or are still in a Lease.
 	Recorded bool
 	// Clones are the volumes that are being created as copies of this one.
 	Clones []Clone
@@ -52,9 +51,8 @@ type Clone struct {
 	Until time.Time
 }
 
-// HadDelay reports whether the volume has had a delete delay, even if an administrator has cut that
-// short. If so, others may have begun to use its directory since external-provisioner would have
-// deleted it.
+// HadDelay reports whether the volume has had a delete delay, even one that was cut short. If so,
+// others may have begun to use its directory since external-provisioner would have deleted it.
 func (f *Facts) HadDelay() bool {
 	pv := f.Volume.PV
 	if pv.DeletionTimestamp != nil {
@@ -72,7 +70,7 @@ func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponemen
 func (f *Facts) Sought() provisioning.Volume {
 	v := f.Volume
 	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() {
-		// Other EFS volumes in the directory hold only a volume that has had a delay (see noDoubtfulTwin).
+		// A shared EFS directory blocks a deletion only after a delay (see noDoubtfulTwin).
 		v.Directory = directory.Directory{}
 	}
 	if v.Directory.Family == directory.FileServer {

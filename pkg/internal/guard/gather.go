@@ -50,7 +50,7 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 
 	sought := facts.Sought()
 	// After a start, all workers would list the same twins at once. If they take turns, the first one
-	// remembers the twin that stays longest, and that one alone often settles the verdict for the others.
+	// remembers the twin that stays longest, which may settle the verdict for the others.
 	defer o.Holders.takeTurn()()
 	group := peersOf(sought)
 	known, version := o.Holders.get(group, now)

@@ -32,11 +32,10 @@ type guard struct {
 	// reason and action go into the Verdict if the guard holds the volume, unless judge sets others.
 	reason string
 	action Action
-	// annotations are the PV annotations that judge reads. The cache drops those that no guard names.
+	// annotations are the PV annotations that judge reads. The cache may drop those that no guard names.
 	annotations []string
-	// notForTwins skips the guard when the volume is judged as a twin, which is another volume with
-	// the same data. It is set for the check of the driver, and for the guards that look at twins
-	// themselves.
+	// notForTwins skips the guard when the volume is judged as a twin (another volume with the same
+	// handle or directory). It is set for the check of the driver, and for the guards about sharing.
 	notForTwins bool
 	// appliesToCleanup is set if the guard also keeps the cleanup of lost nodes from removing the PV.
 	// That calls no driver, so the guards that protect others from DeleteVolume don't concern it.
@@ -63,8 +62,7 @@ var guards = slices.Concat(
 			reason: "DeleteDelay", action: AwaitDelay, appliesToCleanup: true, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
-		// Only a volume's own node rebinds it. If that is lost, the PVC waits until the cleanup
-		// removes the PV.
+		// Only a volume's own node rebinds it. If that is lost, the PVC has to wait for the cleanup.
 		{
 			kind: "NoClaimToRebind", statement: "no pending PVC with its old name might get it back",
 			reason: ReasonRebind, action: AwaitUser, appliesToCleanup: false, judge: noClaimToRebind,
@@ -238,8 +236,7 @@ func detached(f *Facts) Verdict {
 	return Verdict{Cause: cause, Attachment: a}
 }
 
-// clonesFinished protects the source of a clone, in case another sidecar has removed the finalizer of
-// its PVC too early.
+// clonesFinished protects a clone's source whose PVC finalizer another sidecar has removed too early.
 func clonesFinished(f *Facts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {

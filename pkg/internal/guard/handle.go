@@ -13,7 +13,8 @@ import (
 )
 
 // volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs), called
-// its twins. If all of them are due, which means ready for deletion, each gets its own DeleteVolume call.
+// its twins. If all of them are due, which means ready for deletion, each gets its own DeleteVolume
+// call. Twins that also share a directory are left to directoryUnshared.
 func volumeUnshared(f *Facts) Verdict {
 	twin := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
 	if twin == nil {
@@ -27,8 +28,7 @@ func volumeUnshared(f *Facts) Verdict {
 	case !f.inheritsHandle(twin):
 		return awaitTwin(twin, shares)
 	case detached(f).Cause != nil, clonesFinished(f).Cause != nil:
-		// The next two guards will hold the volume. If its PV were removed, the twin wouldn't wait for
-		// them.
+		// One of the next two guards will hold the volume. Without its PV, the twin wouldn't wait.
 		return Verdict{}
 	}
 	return Verdict{Action: HandOver, Twin: twin, Cause: fmt.Errorf(

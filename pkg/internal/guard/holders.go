@@ -9,14 +9,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// holderLifetime is how long an entry of Holders is used. By then, a new volume may have appeared that
-// would end a wait.
+// holderLifetime is how long an entry of Holders is used. By then, another PersistentVolume with the
+// same data may have appeared, which would end a wait.
 const holderLifetime = time.Minute
 
 // Holders speeds up deletions where many PersistentVolumes, called a crowd, share a directory or a
 // handle. It remembers the holder, which is the one that will keep the data longest, so that the
-// others can be compared with that one alone. That is only a hint, because the holder is judged again
-// each time. The zero value and nil remember nothing. It is safe for concurrent use.
+// others can be compared with it first. That is only a hint, because the holder is judged again each
+// time. The zero value is ready to use, and Objects.Judge accepts nil. It is safe for concurrent use.
 type Holders struct {
 	// turn is held while a volume is judged, which does no I/O.
 	turn sync.Mutex

@@ -6,9 +6,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Orphan is an operation (the CreateVolume calls for one PVC) that may have created a volume, and
-// whose PVC no longer needs it. The provisioner normally repeats the request in order to clean up that
-// volume.
+// Orphan is an operation (the CreateVolume calls for one PVC) that may have created a volume that its
+// PVC no longer needs. The provisioner normally repeats the request to clean up that volume.
 type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the one that its request asks for. It has a handle if a call has returned one.
@@ -17,10 +16,9 @@ type Orphan struct {
 	Others []provisioning.Volume
 }
 
-// End returns the input for the state machine that ends the operation, or nil if the request may be
+// End returns the state machine's input that ends the operation, or nil if the request may be
 // repeated. A repeat can't help to clean up storage that is reused, because Leftover.Judge keeps it.
-// And some drivers copy the data source again at each call, which overwrites the files that are there
-// by then.
+// And some drivers copy the data source again at each call, overwriting the files that are there.
 func (o Orphan) End() provisioning.Input {
 	parameter := provisioning.ReusingParameter(o.Operation.Plan.Request.GetParameters())
 	if parameter == "" {
@@ -42,9 +40,8 @@ func (o Orphan) End() provisioning.Input {
 }
 
 // endIfKept ends an operation whose handle shows that its volume would be kept. Such an operation is
-// unfinished because its call overlapped the deletion of that handle, so a repeat would create the
-// volume again, only to leak it. The first call may have done that already, which is why there is a
-// report.
+// unfinished because its call overlapped the deletion of that handle, so a repeat would recreate the
+// volume, only to leak it. The first call may have done that already, so the volume is reported.
 func (o Orphan) endIfKept() provisioning.Input {
 	leftover := o.leftover()
 	if leftover.Handle == "" || leftover.Judge() == Erase {

@@ -22,9 +22,8 @@ func noClaimToRebind(f *Facts) Verdict {
 		f.Volume.Claim)}
 }
 
-// NeedsMark reports whether the PV must get the annotation deletion-begun before DeleteVolume, so that
-// no PVC gets it back. A delete delay alone is reason enough, because the class may enable rebinding
-// later.
+// NeedsMark reports whether the PV must get the annotation deletion-begun before DeleteVolume, so that no
+// PVC gets it back. A delete delay is reason enough, because the class may enable rebinding later.
 func (f *Facts) NeedsMark() bool {
 	return (rebind.Enabled(f.Volume.Class) || f.HadDelay()) && !rebind.DeletionBegun(f.Volume.PV)
 }

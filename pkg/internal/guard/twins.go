@@ -15,11 +15,11 @@ import (
 // for one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
 type Twin struct {
 	provisioning.Volume
-	// held is the twin's own verdict, by the guards that don't look at other volumes.
+	// held is the twin's verdict by the guards that concern only itself, whichever provisioner it has.
 	held Verdict
-	// leaving reports that the deleter is removing the twin's PV.
+	// leaving reports that the deleter is removing the twin's PV, and won't call DeleteVolume for it.
 	leaving bool
-	// vanishing reports that the twin's PV is about to go without a call, and isn't attached.
+	// vanishing reports that the twin's PV is about to go without DeleteVolume, and isn't attached.
 	vanishing bool
 }
 
@@ -97,9 +97,8 @@ func (f *Facts) compareStay(a, b *Twin) int {
 	)
 }
 
-// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. It
-// must be one whose DeleteVolume keeps the most, or files that were to be archived or retained would
-// be erased.
+// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. Its
+// DeleteVolume must keep the most, or files that were to be archived or retained would be erased.
 func compareDue(a, b provisioning.Volume) int {
 	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
@@ -162,7 +161,7 @@ func directoryUnshared(f *Facts) Verdict {
 	if t := find(f.mayTakeOver); t != nil {
 		return verdict(HandOver, t, "and is deleted with the last one that has it")
 	}
-	// A twin that is being created can't take over yet. If it failed, nobody would delete the directory.
+	// A twin that is being created can't take over. If that failed, nobody would delete the directory.
 	if t := find((*Twin).beingCreated); t != nil {
 		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
 			"the deletion waits while the volume of PVC %s is being created in the same directory, %q",
@@ -202,9 +201,8 @@ func (f *Facts) mayTakeOver(t *Twin) bool {
 	return !t.isDue() || compareDue(t.Volume, f.Volume) > 0
 }
 
-// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a
-// volume that has had a delete delay, because external-provisioner would have deleted any other just
-// as soon.
+// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a volume
+// that has had a delete delay, because external-provisioner would delete any other just as soon.
 func noDoubtfulTwin(f *Facts) Verdict {
 	t := f.longestStaying(doubtful, func(t *Twin) bool { return !t.isDue() && !t.vanishing })
 	if t == nil || !f.HadDelay() {

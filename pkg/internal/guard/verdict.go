@@ -9,12 +9,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Action is what the deleter does with a released PersistentVolume (PV) and its volume.
+// Action is what the deleter does with a PersistentVolume (PV) and its volume.
 type Action int
 
 // The actions. Those that begin with Await are the ways of waiting.
 const (
-	// Delete means that no guard objects, so DeleteVolume may be called.
+	// Delete means that all guards, which are the conditions for DeleteVolume, are met.
 	Delete Action = iota
 	// Ignore means that the PV doesn't ask this driver for a deletion.
 	Ignore
@@ -26,8 +26,8 @@ const (
 	AwaitCluster
 	// AwaitSidecar means waiting for other work of the sidecar, which is normal for a few seconds.
 	AwaitSidecar
-	// Keep means that the PV is removed without DeleteVolume, because a twin (another volume with the
-	// same data) won't delete that data. The decision is final, even if the twin is removed first.
+	// Keep means that the PV is removed without DeleteVolume, because another volume, called a twin,
+	// has the data and won't delete it. The decision is final, even if the twin is removed first.
 	Keep
 	// HandOver means that the PV is removed without DeleteVolume, and a twin deletes the data later.
 	HandOver
@@ -61,7 +61,7 @@ type Verdict struct {
 	Twin       *Twin
 	Claim      *corev1.PersistentVolumeClaim
 	Attachment *storagev1.VolumeAttachment
-	// Operation reports that the deletion waits for the volume's CreateVolume calls to end.
+	// Operation reports that the volume's CreateVolume calls, or their Lease, block the deletion.
 	Operation bool
 }
 

@@ -16,13 +16,12 @@ type Settings interface {
 	OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool
 }
 
-// OnOtherNode reports whether the node affinity of pv excludes this node. An in-tree PV must exclude
-// it both as it is and in its CSI form. Only that form has the driver's own topology keys, but a
-// driver may also report those of Kubernetes.
+// OnOtherNode reports whether pv belongs to another node's sidecar with --node-deployment. For an
+// in-tree PV, s must say so both of pv and of its CSI form. Only that form has the driver's own
+// topology keys, but a driver may also report those of Kubernetes.
 //
-// The sidecar ignores a volume on another node, so it doesn't protect the data of a PV with the same
-// handle. A PV that can't be translated therefore counts as local, and its deletion fails with an
-// event. t may be nil.
+// A PV on another node is ignored, and doesn't block the deletion of one with the same handle. So a
+// PV that can't be translated counts as local, and its deletion fails with an event. t may be nil.
 func OnOtherNode(s Settings, t Translator, pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
 	if !s.OnOtherNode(pv, node, local) {
 		return false

@@ -43,9 +43,8 @@ func (p *Protector) promise(pv *corev1.PersistentVolume, class *storagev1.Storag
 	}).promised
 }
 
-// confirmDelay lets the PV's current delay count even if it is in days. The caller knows that no older
-// version of the sidecar has kept the volume because it took that value for invalid (see
-// delay.PredatesDays).
+// confirmDelay lets the PV's current delay count even if it is in days. The caller has seen the
+// release or a change of the delay, so the precaution of delay.PredatesDays isn't needed.
 func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
 	// A value in hours needs no confirmation. It must not replace that of the days from which it was
 	// converted, because a worker may still be judging that version of the PV.
@@ -55,8 +54,7 @@ func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
 	}
 }
 
-// missingAnnotations returns the annotations that pv lacks. class is nil if it is gone, and known has
-// the previous result.
+// missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the last result.
 func missingAnnotations(
 	settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass,
 	known state, seen seenDelays,
@@ -66,7 +64,7 @@ func missingAnnotations(
 	}
 
 	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
-	// Converting the days to hours would end the protection of a volume that an older version has kept.
+	// Converting days to hours would end the protection of a volume that an older version may have kept.
 	if current := known.applyTo(pv, class); !delay.PredatesDays(current, class) {
 		if wanted := wantedDelay(current, class, seen); wanted != onPV && !isSameDelay(onPV, wanted) {
 			missing.delay = wanted
@@ -91,8 +89,7 @@ func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, see
 	var followsClass bool
 	switch {
 	case !annotated:
-		// A released volume keeps even a withdrawn value, because a missing setting must not permit a
-		// deletion.
+		// A released volume keeps even a withdrawn value, so that a missing setting deletes nothing.
 		if !isReleased && seen.wasWithdrawn(onPV, class) {
 			return "0"
 		}

@@ -49,8 +49,7 @@ func (p *Protector) IsInDelay(pv *corev1.PersistentVolume) bool {
 	return p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
 }
 
-// postponement returns how much later the waits of pv end because the local clock is ahead of the API
-// server's.
+// postponement returns how much later the waits of pv end if our clock is ahead of the API server's.
 func (p *Protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
 	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }

@@ -19,9 +19,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// changeFinalizer adds or removes the sidecar's finalizer on a PersistentVolume (PV), and writes the
-// missing annotations in the same request. It returns the result for the workqueue, and the error of
-// the request, which the caller needn't report.
+// changeFinalizer adds, removes or keeps the sidecar's finalizer on a PersistentVolume (PV), and
+// writes the missing annotations in the same request. It returns the result for the workqueue, and
+// the error of the request, which the caller needn't report.
 func (p *Protector) changeFinalizer(
 	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations,
 ) (loop.Result, error) {
@@ -82,9 +82,8 @@ func (p *Protector) changeFinalizer(
 	return loop.Done(), nil
 }
 
-// recordCleared reports whether the Lease that records a PV's creation lets it lose the finalizer. A
-// PV that was changed to Retain must outlive that record, or a later process would create it again
-// with Delete.
+// recordCleared reports whether the Lease that records a PV's creation lets it lose the finalizer. A PV
+// that was changed to Retain must outlive that record, or a later process would recreate it with Delete.
 func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true

@@ -19,8 +19,7 @@ type delayHistory struct {
 	byClass map[string]seenDelays
 }
 
-// seenDelays are the distinct values that the classes of one name have had, oldest first. They are
-// read-only.
+// seenDelays are the distinct, read-only values that classes of one name have had. The latest is last.
 type seenDelays []seenDelay
 
 type seenDelay struct {
@@ -61,8 +60,8 @@ func (s seenDelays) includes(value string) bool {
 	return slices.ContainsFunc(s, func(seen seenDelay) bool { return lengthOf(seen.value) == lengthOf(value) })
 }
 
-// wasWithdrawn reports whether the value is an invalid one that this very class object has had. A
-// class that an operator has recreated without the annotation has another UID, and has withdrawn nothing.
+// wasWithdrawn reports whether the value is an invalid one that this very class object has had. If a
+// controller recreates the class without the annotation, the UID differs, and nothing is withdrawn.
 func (s seenDelays) wasWithdrawn(value string, class *storagev1.StorageClass) bool {
 	return class != nil && slices.Contains(s, seenDelay{value, class.UID}) && !delay.IsValid(value)
 }

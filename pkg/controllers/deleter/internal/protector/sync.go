@@ -54,7 +54,7 @@ func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 	}
 
 	change := volume.NeededFinalizerChange(pv)
-	// A released volume that no delay holds is about to be deleted, so it needs no annotations.
+	// No delay holds the volume here, so once it is released, it needs no annotations.
 	needsAnnotations := missing != annotations{} && !volume.ShouldDelete(pv)
 	switch {
 	case change == volume.KeepFinalizer && !needsAnnotations:
@@ -77,9 +77,9 @@ func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolu
 	return cached, nil
 }
 
-// protectDelayed prepares a PV that waits for its delete delay. The finalizer ensures that deleting
-// the PV deletes the volume, and the annotation lets the wait outlast the class and --delete-delay.
-// Only then does an event announce when the delay ends.
+// protectDelayed prepares a PV that waits for its delete delay. With the finalizer, deleting the PV
+// deletes the volume, and with the annotation, the wait outlasts the class and --delete-delay. An
+// event announces the end of the delay only after that write has succeeded or was refused.
 func (p *Protector) protectDelayed(
 	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing annotations,
 ) (next loop.Result) {

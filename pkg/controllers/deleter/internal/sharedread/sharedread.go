@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
-// Group is a singleflight group that never returns a result from before the caller asked. The zero
-// value is ready to use, and it is safe for concurrent use.
+// Group shares the reads of one kind of object. Its zero value is ready, and safe for concurrent use.
 type Group[T any] struct {
 	running singleflight.Group
 	// clock is a counter that puts the calls of Do and the starts of requests in order.
