@@ -22,15 +22,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// Driver calls the CSI driver, and sets the deadline of each call.
+// Driver reports the capacities that the Controller publishes. It sets the deadline of each call.
 type Driver interface {
 	GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error)
 }
 
 // Segments is the live set of topology segments. It never changes a slice that it handed out.
 type Segments interface {
-	// AddHandler registers a function that is called for each change, one call at a time, in order. The first call has all
-	// segments as added; it happens before AddHandler returns or before HasSynced becomes true.
+	// AddHandler registers a function that is called for each change, in order. The calls don't overlap.
+	// The first lists all segments as added, before AddHandler returns or HasSynced becomes true.
 	AddHandler(changed func(added, removed []topology.Segment))
 	// HasSynced reports whether the set has been computed from complete caches.
 	HasSynced() bool
@@ -38,77 +38,80 @@ type Segments interface {
 
 // Classes is the cache of StorageClasses. Its objects are shared and read-only.
 type Classes interface {
-	// Class returns the class of that name; nil if there is none.
+	// Class returns the class with that name, or nil if there is none.
 	Class(name string) *storagev1.StorageClass
-	// OnClass registers a handler for all classes. synced reports whether it was called for those that existed at the
-	// start.
+	// OnClass registers a handler. synced reports whether it has been called for the initial classes.
 	OnClass(handler cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 }
 
-// Config describes a Controller.
+// Config describes a Controller. Driver, Segments, Classes, Objects and the durations are required.
 type Config struct {
-	// Driver returns the capacities. Required.
+	// Driver returns the capacities.
 	Driver Driver
-	// Segments are the topology segments of the driver. Required.
+	// Segments are the topology segments of the driver.
 	Segments Segments
-	// Classes are the StorageClasses of the cluster. Required; the caller runs it.
+	// Classes are the StorageClasses of the cluster. The caller runs this cache.
 	Classes Classes
-	// Objects are the CSIStorageCapacity objects of the driver and this instance. Required; the caller runs it.
+	// Objects are the CSIStorageCapacity objects of this instance. The caller runs this cache.
 	Objects *Objects
-	// Owner becomes the controlling owner of each object. Nil: owner references are not changed.
+	// Owner becomes the controlling owner of each object. If it is nil, owners are left unchanged.
 	Owner *metav1.OwnerReference
-	// FindOwner looks Owner up again, because a pod can outlive its workload. If it is nil, Owner never changes.
+	// FindOwner looks Owner up again, because a pod can outlive its workload. If it is nil, Owner
+	// never changes.
 	FindOwner func(ctx context.Context) (*metav1.OwnerReference, error)
-	// PollInterval is the time after which the capacity of a pair is read again (--capacity-poll-interval). Required,
-	// above zero.
+	// PollInterval is how often each capacity is read again (--capacity-poll-interval).
 	PollInterval time.Duration
-	// Threads is the number of workers (--capacity-threads). Zero: nothing is processed.
+	// Threads is the number of workers (--capacity-threads). If it is zero, nothing is processed.
 	Threads int
-	// ForImmediateBinding also publishes for classes with binding mode Immediate (--capacity-for-immediate-binding).
+	// ForImmediateBinding also publishes for classes with binding mode Immediate
+	// (--capacity-for-immediate-binding).
 	ForImmediateBinding bool
-	// RespectAllowedTopologies leaves out the pairs that the class's allowedTopologies exclude
-	// (--capacity-respect-allowed-topologies).
+	// RespectAllowedTopologies publishes nothing for the segments that the allowedTopologies of a
+	// class exclude (--capacity-respect-allowed-topologies).
 	RespectAllowedTopologies bool
 	// TopologyOptional publishes the segment without keys even if there are others. Set it if nodes
 	// without keys can get volumes: with --topology-optional, or if topology is off.
 	TopologyOptional bool
-	// RetryStart and RetryMax bound the back-off of a failing pair (--retry-interval-start, -max). Required. PollInterval
-	// is an upper bound too.
-	RetryStart, RetryMax time.Duration
+	// RetryStart is the first backoff after a failure (--retry-interval-start).
+	RetryStart time.Duration
+	// RetryMax limits the backoff (--retry-interval-max), and so does PollInterval.
+	RetryMax time.Duration
 	// Gate, if not nil, blocks the workers while the driver is not connected. See loop.Config.
 	Gate func(ctx context.Context) error
-	// Metrics show the state. Nil: none.
+	// Metrics, if not nil, count the desired, current and obsolete objects.
 	Metrics *Metrics
-	// Recorder records a Warning on a class whose capacity can't be published. Nil: none.
+	// Recorder, if not nil, records a Warning on a class whose capacity can't be published.
 	Recorder record.EventRecorder
 }
 
 // queueName is the name of the queue in metrics and logs.
 const queueName = "csistoragecapacity"
 
-// Controller keeps the CSIStorageCapacity objects of one driver and instance up to date. Its methods may be called
-// concurrently.
+// Controller keeps one CSIStorageCapacity object up to date for each pair of StorageClass and topology
+// segment. A pair is due when its object needs work. The methods may be called concurrently.
 type Controller struct {
 	cfg    Config
 	client storageclient.CSIStorageCapacityInterface
 	id     identity
 	loop   *loop.Loop[Key]
 
+	// mu guards state and warned.
 	mu    sync.Mutex
-	state *state // guarded by mu
+	state *state
+	// warned holds the recent Warnings, under keys of the type warning.
+	warned *expiring.Expiring
 
-	// warned has a key of type warning for each recent Warning.
-	warned *expiring.Expiring // guarded by mu
-
-	// Each is logged once.
-	unimplemented, otherOwner sync.Once
+	logUnimplemented sync.Once
+	logOtherOwner    sync.Once
 }
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
 	if cfg.Driver == nil || cfg.Segments == nil || cfg.Classes == nil || cfg.Objects == nil || cfg.PollInterval <= 0 {
-		return nil, errors.New("capacity controller: Driver, Segments, Classes, Objects and a PollInterval above zero are required")
+		return nil, errors.New(
+			"capacity controller: Driver, Segments, Classes, Objects and a PollInterval above zero are required")
 	}
+
 	objects := cfg.Objects.cfg
 	c := &Controller{
 		cfg:    cfg,
@@ -122,7 +125,10 @@ func New(cfg Config) (*Controller, error) {
 
 	var err error
 	c.loop, err = loop.New(loop.Config[Key]{
-		Name: queueName, Workers: cfg.Threads, Gate: cfg.Gate, RetryStart: cfg.RetryStart,
+		Name:       queueName,
+		Workers:    cfg.Threads,
+		Gate:       cfg.Gate,
+		RetryStart: cfg.RetryStart,
 		// The retries of a failing pair replace its polls, and so must be as frequent.
 		RetryMax: min(cfg.RetryMax, max(cfg.PollInterval, cfg.RetryStart)),
 	})
@@ -132,7 +138,8 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
-// change calls f with the state locked, then adds the pairs that are due to the queue and updates the metrics.
+// change calls f with the state locked, then adds the pairs that are due to the queue and updates
+// the metrics.
 func (c *Controller) change(f func(s *state)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -143,9 +150,9 @@ func (c *Controller) change(f func(s *state)) {
 	c.cfg.Metrics.set(c.state.counts)
 }
 
-// VolumeCreated makes the pairs due whose capacity a new volume of the class may have changed. The affinity is that of
-// its PersistentVolume; nil: the volume is accessible from everywhere. It does not block, and may be called before and
-// after Run.
+// VolumeCreated refreshes the capacities that a new volume of the class may have changed. The
+// affinity is that of its PersistentVolume, and is nil if the volume is accessible from everywhere.
+// VolumeCreated does not block, and may be called before and after Run.
 func (c *Controller) VolumeCreated(class string, affinity *corev1.VolumeNodeAffinity) {
 	c.change(func(s *state) { s.refreshReachable(class, affinity) })
 }
@@ -155,15 +162,15 @@ func (c *Controller) VolumeDeleted(class string, affinity *corev1.VolumeNodeAffi
 	c.VolumeCreated(class, affinity)
 }
 
-// CreateFailed makes all pairs of the class due after CreateVolume failed: the published capacity may be outdated. It
-// does not block.
+// CreateFailed refreshes all capacities of the class, because a failure of CreateVolume suggests
+// that they are outdated. It does not block.
 func (c *Controller) CreateFailed(class string) {
 	c.change(func(s *state) { s.refreshClass(class) })
 }
 
-// Run publishes until stop ends and returns soon after: calls to the driver are cancelled, and writes after writeGrace.
-// Nothing is written or deleted before the caches of segments, classes and objects have synced. The objects stay when
-// it returns. It must be called once.
+// Run publishes capacities until stop ends. It then cancels calls to the driver at once, and writes
+// after writeGrace, and leaves the objects in place. Nothing is written or deleted before the
+// caches of segments, classes and objects have synced. Run must be called only once.
 func (c *Controller) Run(stop, work context.Context) error {
 	classesSynced, err := c.cfg.Classes.OnClass(c.classChanged)
 	if err != nil {
@@ -175,7 +182,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if !cache.WaitForCacheSync(stop.Done(), c.cfg.Segments.HasSynced, classesSynced) {
 		return nil
 	}
-	// This comes last: with incomplete segments or classes an object would look obsolete.
+
+	// The objects come last, because they would look obsolete while segments or classes are missing.
 	watching, err := c.cfg.Objects.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    c.objectChanged,
 		UpdateFunc: c.objectUpdated,
@@ -187,6 +195,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if !c.awaitObjects(stop, watching.HasSynced) {
 		return nil
 	}
+
 	var found counts
 	c.change(func(s *state) {
 		found = s.counts

@@ -21,14 +21,16 @@ import (
 )
 
 const (
-	// warnAfter is how long an error that is usually temporary must last to get a Warning.
+	// warnAfter is how long a failure to publish capacity must last before the StorageClass gets a
+	// Warning event, if the error is of a kind that is usually temporary.
 	warnAfter = 30 * time.Second
-	// warnAgainAfter keeps the Warning alive while the failures last. The API server drops an event after an hour.
+	// warnAgainAfter keeps the Warning alive while the failures last. The API server drops an event
+	// after an hour.
 	warnAgainAfter = 30 * time.Minute
 )
 
-// warning identifies the Warnings that say the same. Another step or code gets its own, or a
-// cause that has been cured would still be blamed.
+// warning is the key by which repeated Warnings are suppressed. It includes the failed step and the
+// error code, because otherwise the event would keep blaming a cause that has been fixed.
 type warning struct {
 	class types.UID
 	step  string
@@ -38,25 +40,31 @@ type warning struct {
 // warn records one Warning on a class whose capacity can't be published. The scheduler tells a pod
 // only that no node has enough storage, and without a selected node the claim gets no event of ours.
 //
-// The message names no segment, so that the instances of all nodes share one event. The log has each segment.
+// The message names no segment, so that the instances of all nodes share one event. The log has
+// each segment.
 func (c *Controller) warn(class *storagev1.StorageClass, step string, err error) {
 	if c.cfg.Recorder == nil || class == nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	key := warning{class: class.UID, step: step, code: cmp.Or(string(apierrors.ReasonForError(err)), outcome.CodeName(err))}
+	key := warning{
+		class: class.UID,
+		step:  step,
+		code:  cmp.Or(string(apierrors.ReasonForError(err)), outcome.CodeName(err)),
+	}
 	if _, recent := c.warned.Get(key); recent {
 		return
 	}
 
 	c.warned.Set(key, struct{}{}, warnAgainAfter)
-	// The plugin quotes what follows "might not be scheduled: ".
+	// The kubectl plugin quotes what follows "might not be scheduled: ".
 	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, "CapacityUnknown",
-		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %s: %v", c.id.driver, step, err)
+		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %s: %v",
+		c.id.driver, step, err)
 }
 
-// warnIfLasting is warn for an error that the next retry may not have.
+// warnIfLasting warns once the pair of class and segment has been failing for warnAfter.
 func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, step string, err error) {
 	var lasted time.Duration
 	c.change(func(s *state) { lasted = s.fail(key, time.Now()) })
@@ -86,10 +94,11 @@ func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.Informer
 	}
 }
 
-// callFailed reports an error of GetCapacity. It returns nil if the call is not to be retried before the next poll.
+// callFailed reports an error of GetCapacity. It returns nil if the call is not to be retried
+// before the next poll.
 func (c *Controller) callFailed(ctx context.Context, key Key, class *storagev1.StorageClass, err error) error {
 	if outcome.Code(err) == codes.Unimplemented {
-		c.unimplemented.Do(func() {
+		c.logUnimplemented.Do(func() {
 			klog.FromContext(ctx).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
 				"driver", c.id.driver, "pollInterval", c.cfg.PollInterval)
 		})
@@ -113,5 +122,6 @@ func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, failed
 	return nil
 }
 
-// isRefusal reports whether the driver has answered with a final error. A busy or absent driver is no fault of the class.
+// isRefusal reports whether the driver has rejected the call, as opposed to being busy or absent,
+// which is no fault of the class.
 func isRefusal(err error) bool { return outcome.OfCreate(err, false) == outcome.Failed }

@@ -6,9 +6,12 @@ import (
 	"k8s.io/component-base/metrics"
 )
 
-// Metrics are the gauges of the controller. A replica that is not the leader exports them as zero.
+// Metrics are the gauges that count the desired, current and obsolete CSIStorageCapacity objects. A
+// replica that is not the leader exports them as zero.
 type Metrics struct {
-	goal, current, obsolete *metrics.Gauge
+	goal     *metrics.Gauge
+	current  *metrics.Gauge
+	obsolete *metrics.Gauge
 }
 
 // NewMetrics returns the gauges after registering them.
@@ -17,10 +20,14 @@ func NewMetrics(register func(metrics.Registerable) error) (*Metrics, error) {
 		return metrics.NewGauge(&metrics.GaugeOpts{Name: name, Help: help, StabilityLevel: metrics.ALPHA})
 	}
 	m := &Metrics{
-		goal:     gauge("csistoragecapacities_desired_goal", "Number of CSIStorageCapacity objects that are supposed to be managed automatically."),
-		current:  gauge("csistoragecapacities_desired_current", "Number of CSIStorageCapacity objects that exist and are supposed to be managed automatically."),
-		obsolete: gauge("csistoragecapacities_obsolete", "Number of CSIStorageCapacity objects that exist and will be deleted automatically. Objects that exist and may need an update are not considered obsolete and therefore not included in this value."),
+		goal: gauge("csistoragecapacities_desired_goal",
+			"Number of CSIStorageCapacity objects that are supposed to be managed automatically."),
+		current: gauge("csistoragecapacities_desired_current",
+			"Number of CSIStorageCapacity objects that exist and are supposed to be managed automatically."),
+		obsolete: gauge("csistoragecapacities_obsolete",
+			"Number of CSIStorageCapacity objects that exist and will be deleted automatically. Objects that exist and may need an update are not considered obsolete and therefore not included in this value."),
 	}
+
 	for _, g := range []*metrics.Gauge{m.goal, m.current, m.obsolete} {
 		if err := register(g); err != nil {
 			return nil, fmt.Errorf("register metric %s: %w", g.Name, err)

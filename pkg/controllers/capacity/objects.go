@@ -18,18 +18,20 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// ObjectsConfig describes Objects. All fields are required.
+// ObjectsConfig selects the CSIStorageCapacity objects of one instance. All fields are required.
 type ObjectsConfig struct {
 	// Client reads and writes the objects.
 	Client kubernetes.Interface
-	// DriverName and ManagedBy are the values of the two labels that the objects are selected by.
-	DriverName, ManagedBy string
+	// DriverName is the value of the objects' driver label.
+	DriverName string
+	// ManagedBy is the value of their managed-by label, which the function ManagedBy returns.
+	ManagedBy string
 	// Namespace is where the objects are.
 	Namespace string
 }
 
-// Objects are the CSIStorageCapacity objects of one driver and instance: a cache that has only these, and the client that writes
-// them. RunWithContext runs the cache, also in replicas that are not the leader.
+// Objects holds a cache of the CSIStorageCapacity objects of one driver and instance, and the
+// client that writes them. The cache runs in every replica, not just in the leader.
 type Objects struct {
 	*cluster.Cache
 	cfg    ObjectsConfig
@@ -39,13 +41,15 @@ type Objects struct {
 // ResourceName is the resource of the objects with its API group.
 const ResourceName = "csistoragecapacities.storage.k8s.io"
 
-// NewObjects returns the objects; the cache is empty before RunWithContext.
+// NewObjects returns Objects whose cache is empty until RunWithContext is called.
 func NewObjects(cfg ObjectsConfig) (*Objects, error) {
 	selector := labels.Set{wellknown.LabelDriverName: cfg.DriverName, wellknown.LabelManagedBy: cfg.ManagedBy}.String()
 	client := cfg.Client.StorageV1().CSIStorageCapacities(cfg.Namespace)
 	cache, err := cluster.NewCache(cluster.CacheConfig{
-		Name: ResourceName, Client: cfg.Client, Example: &storagev1.CSIStorageCapacity{},
-		// To select the objects of one node, etcd would send those of all nodes.
+		Name:    ResourceName,
+		Client:  cfg.Client,
+		Example: &storagev1.CSIStorageCapacity{},
+		// For a consistent list of one node's objects, etcd would send those of all nodes.
 		FromWatchCache: cfg.ManagedBy != ManagedBy(""),
 		List: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			options.LabelSelector = selector
@@ -64,9 +68,10 @@ const (
 	hashBytes     = 8
 )
 
-// ManagedBy returns the value of the managed-by label of the capacity objects of one node's instance: ManagedByBase and the node,
-// joined by a dash, where a hash replaces what exceeds the 63 bytes of a label. Without a node it is ManagedByBase. The result must
-// not change between releases: objects with another value are orphaned.
+// ManagedBy returns the value of the managed-by label for the instance on a node, or for the
+// central instance if node is empty. It joins ManagedByBase and the node with a dash, and uses a
+// hash to stay within the 63 bytes of a label. The result must not change between releases, or the
+// existing objects would be abandoned.
 func ManagedBy(node string) string {
 	const base = wellknown.ManagedByBase
 	if node == "" {

@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// ownerInterval is the shortest time between two lookups of the owner.
+	// ownerInterval is the shortest time between two lookups of the workload that owns the
+	// CSIStorageCapacity objects, and with which the garbage collector deletes them.
 	ownerInterval = 10 * time.Second
 	// ownerTimeout is how long a lookup may hold up a worker.
 	ownerTimeout = 3 * time.Second
@@ -20,8 +21,9 @@ const (
 type ownerLookup struct {
 	// last is the owner that was found last. It is nil if the objects have none.
 	last *metav1.OwnerReference
-	// began and succeeded describe the latest lookup.
-	began     time.Time
+	// began is when the latest lookup began.
+	began time.Time
+	// succeeded is false while that lookup runs, and after it has failed.
 	succeeded bool
 }
 
@@ -59,7 +61,8 @@ func (c *Controller) lookUpOwner(ctx context.Context, lookup ownerLookup) ownerL
 	defer cancel()
 	owner, err := c.cfg.FindOwner(ctx)
 	if err != nil {
-		klog.FromContext(ctx).Info("Cannot look up the owner of the capacity objects, leaving the owners of existing ones unchanged", "err", err)
+		klog.FromContext(ctx).Info(
+			"Cannot look up the owner of the capacity objects, leaving the owners of existing ones unchanged", "err", err)
 		return lookup
 	}
 	return ownerLookup{last: owner, began: lookup.began, succeeded: true}

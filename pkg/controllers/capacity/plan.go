@@ -18,11 +18,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Key names one pair of class and segment.
+// Key identifies the pair of StorageClass and topology segment that a CSIStorageCapacity object
+// describes. It is the key of the controller's workqueue.
 type Key struct {
 	Class   string
 	Segment topology.Segment
-	// Object is set only for an object whose selector is no segment. It belongs to no pair and is deleted under a key of its own.
+	// Object is set only for an object whose node selector doesn't describe a segment. Such an
+	// object belongs to no pair, and is deleted under a key of its own.
 	Object types.UID
 }
 
@@ -35,10 +37,12 @@ func (k Key) String() string {
 }
 
 func compareKeys(a, b Key) int {
-	return cmp.Or(strings.Compare(a.Class, b.Class), topology.Compare(a.Segment, b.Segment), cmp.Compare(a.Object, b.Object))
+	return cmp.Or(strings.Compare(a.Class, b.Class), topology.Compare(a.Segment, b.Segment),
+		cmp.Compare(a.Object, b.Object))
 }
 
-// keyOf returns the pair that object is for. A nil selector, which matches no node, and one with expressions are no segment.
+// keyOf returns the key of an object. A selector describes no segment if it has expressions, or if
+// it is nil and so matches no node.
 func keyOf(object *storagev1.CSIStorageCapacity) Key {
 	segment, ok := topology.SegmentOfSelector(object.NodeTopology)
 	if !ok {
@@ -47,15 +51,15 @@ func keyOf(object *storagev1.CSIStorageCapacity) Key {
 	return Key{Class: object.StorageClassName, Segment: segment}
 }
 
-// eligible reports whether objects are published for a class: it is one of the driver, and does not bind immediately unless
-// immediate is set. A class without a binding mode counts as WaitForFirstConsumer.
+// eligible reports whether objects are published for a class. It must belong to the driver, and may
+// bind immediately only if immediate is set. An unset binding mode counts as WaitForFirstConsumer.
 func eligible(class *storagev1.StorageClass, driver string, immediate bool) bool {
 	mode := class.VolumeBindingMode
 	return class.Provisioner == driver && (immediate || mode == nil || *mode != storagev1.VolumeBindingImmediate)
 }
 
-// allowed reports whether a class with these allowedTopologies may have volumes in the segment. An expression for a key that the
-// segment does not have is ignored: its nodes may have the label.
+// allowed reports whether a class with these allowedTopologies may have volumes in the segment. It
+// ignores expressions for keys that the segment lacks, because the nodes may still have those labels.
 func allowed(terms []corev1.TopologySelectorTerm, segment topology.Segment) bool {
 	if len(terms) == 0 {
 		return true
@@ -70,8 +74,11 @@ func allowed(terms []corev1.TopologySelectorTerm, segment topology.Segment) bool
 
 // identity is what all objects of an instance have in common.
 type identity struct {
-	driver, managedBy, namespace string
-	owner                        *metav1.OwnerReference // nil: none
+	driver    string
+	managedBy string
+	namespace string
+	// owner is nil if the owners of the objects are to be left alone.
+	owner *metav1.OwnerReference
 }
 
 // view is a copy of one pair for a worker.
@@ -80,16 +87,17 @@ type view struct {
 	desired bool
 	// classUID identifies the StorageClass that the objects describe.
 	classUID types.UID
-	// object is the object to keep; nil if there is none, or the pair is not desired.
+	// object is the object to keep. It is nil if there is none or the pair isn't desired.
 	object *storagev1.CSIStorageCapacity
-	// surplus are the objects to delete.
+	// surplus are the duplicate and obsolete objects, which are to be deleted.
 	surplus []*storagev1.CSIStorageCapacity
 }
 
 // amount is the driver's answer to GetCapacity.
 type amount struct {
 	available *resource.Quantity
-	maxSize   *resource.Quantity // nil: not reported
+	// maxSize is nil if the driver reports no maximum volume size.
+	maxSize *resource.Quantity
 }
 
 // amountOf validates and converts the driver's answer.
@@ -104,6 +112,7 @@ func amountOf(answer *csi.GetCapacityResponse) (amount, error) {
 	case maxSize.GetValue() < 0:
 		return amount{}, fmt.Errorf("the driver reports a negative maximum volume size: %d", maxSize.GetValue())
 	}
+
 	a := amount{available: resource.NewQuantity(available, resource.BinarySI)}
 	if maxSize != nil {
 		a.maxSize = resource.NewQuantity(maxSize.GetValue(), resource.BinarySI)
@@ -111,7 +120,7 @@ func amountOf(answer *csi.GetCapacityResponse) (amount, error) {
 	return a, nil
 }
 
-// plan returns the object to create (without UID) or update for a desired pair; nil if it is up to date.
+// plan returns the object to create or update for a desired pair, or nil if it is up to date.
 func plan(v view, id identity, a amount) *storagev1.CSIStorageCapacity {
 	if v.object == nil {
 		return newObject(v.key, id, a)
@@ -119,6 +128,7 @@ func plan(v view, id identity, a amount) *storagev1.CSIStorageCapacity {
 	if equal(v.object.Capacity, a.available) && equal(v.object.MaximumVolumeSize, a.maxSize) && owned(v.object, id.owner) {
 		return nil
 	}
+
 	object := v.object.DeepCopy()
 	object.Capacity = a.available
 	object.MaximumVolumeSize = a.maxSize
@@ -135,10 +145,11 @@ func newObject(key Key, id identity, a amount) *storagev1.CSIStorageCapacity {
 			Namespace:    id.namespace,
 			Labels:       map[string]string{wellknown.LabelDriverName: id.driver, wellknown.LabelManagedBy: id.managedBy},
 		},
-		// Never nil: a nil selector matches no node.
-		NodeTopology:     key.Segment.Selector(),
-		StorageClassName: key.Class,
-		Capacity:         a.available, MaximumVolumeSize: a.maxSize,
+		// Selector never returns nil, which would match no node.
+		NodeTopology:      key.Segment.Selector(),
+		StorageClassName:  key.Class,
+		Capacity:          a.available,
+		MaximumVolumeSize: a.maxSize,
 	}
 	if id.owner != nil {
 		object.OwnerReferences = []metav1.OwnerReference{*id.owner}
@@ -154,7 +165,7 @@ func equal(a, b *resource.Quantity) bool {
 	return a.Cmp(*b) == 0
 }
 
-// owned reports whether the owner, if there is one, controls the object.
+// owned reports whether owner is the object's controlling owner. It is true if owner is nil.
 func owned(object *storagev1.CSIStorageCapacity, owner *metav1.OwnerReference) bool {
 	controller := metav1.GetControllerOfNoCopy(object)
 	return owner == nil || controller != nil && controller.UID == owner.UID

@@ -13,47 +13,54 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// ownWriteTTL is how long the result of an own write counts before the watch shows the object. It is much longer than the lag of
-// a watch: an object that does not appear within it was deleted.
+// ownWriteTTL is how long the state trusts the response to a write that the watch hasn't confirmed.
+// It is much longer than the lag of a watch, so an object that doesn't appear in time was deleted.
 const ownWriteTTL = 3 * time.Minute
 
-// ticksPerInterval is the number of moments in a poll interval at which pairs become due. Waking an idle process costs
-// more CPU than a call of GetCapacity, so the polls of one tick share a wake-up.
+// ticksPerInterval is the number of moments in a poll interval at which pairs become due. Waking an
+// idle process costs more CPU than a call of GetCapacity, so the polls of one tick share a wake-up.
 const ticksPerInterval = 60
 
 // replacementGrace is how long the objects of a deleted class stay. The parameters of a class are
 // immutable, so tools change them by deleting and recreating it, which should leave no gap.
 const replacementGrace = 250 * time.Millisecond
 
-// state holds the desired pairs (segments × eligible classes), the published objects, and when each pair is due. It does no I/O
-// and is not safe for concurrent use.
+// state is the controller's memory of which CSIStorageCapacity objects should exist and which do.
+// Each pair of an eligible StorageClass and a topology segment should have one. A pair is due when
+// a worker should bring it up to date. The state does no I/O and is not safe for concurrent use.
 type state struct {
 	// interval is the poll interval.
 	interval time.Duration
 	// topologyOptional means that nodes without topology keys can get volumes.
 	topologyOptional bool
 	owner            ownerLookup
-	// firstTick is when the first pair was polled. The ticks of the instances on different nodes thus differ.
+	// firstTick is when the first pair was polled. Ticks count from it, so they differ between nodes.
 	firstTick time.Time
 	segments  map[topology.Segment]struct{}
-	// classes maps the names of eligible classes to their allowedTopologies; nil allows all segments.
+	// classes maps the names of eligible classes to their allowedTopologies. Nil allows all segments.
 	classes map[string][]corev1.TopologySelectorTerm
-	// pairs has every pair that is desired or has an object, byUID the pair of each known object.
+	// pairs has every pair that is desired or has an object.
 	pairs map[Key]*pair
+	// byUID has the pair of each known object.
 	byUID map[types.UID]*pair
-	// due has the pairs that became due since takeDue.
+	// due has the pairs that have become due since the last call of takeDue.
 	due    []Key
 	counts counts
 }
 
 // counts are the numbers that the metrics show.
-type counts struct{ goal, current, obsolete int }
+type counts struct {
+	goal     int
+	current  int
+	obsolete int
+}
 
-// pair is a class with a segment.
+// pair is the state of one StorageClass in one segment.
 type pair struct {
-	key     Key
+	key Key
+	// desired reports that the pair should have an object.
 	desired bool
-	// objects are those for the pair. More than one are duplicates.
+	// objects normally has one element. Any further ones are duplicates.
 	objects []object
 	// classUID identifies the StorageClass that the objects describe. After a class is recreated, it
 	// differs from that class's UID until the driver has reported the new capacity.
@@ -67,9 +74,9 @@ type pair struct {
 	failingSince time.Time
 	// next is when the pair is due.
 	next time.Time
-	// refresh: an event has made the pair due since the work on it began.
+	// refresh reports that an event has made the pair due since the work on it last began.
 	refresh bool
-	// polled: the pair was brought up to date before.
+	// polled reports that the first poll has been scheduled, at a random time.
 	polled bool
 	// counts is the pair's part of state.counts.
 	counts counts
@@ -78,7 +85,8 @@ type pair struct {
 // object is the newest known version of a CSIStorageCapacity object. It is read-only.
 type object struct {
 	*storagev1.CSIStorageCapacity
-	// expires is when the result of an own write no longer counts; zero for a version that the watch has shown.
+	// expires is when the response to a write is no longer trusted. It is zero if the watch has
+	// shown this version.
 	expires time.Time
 }
 
@@ -92,7 +100,7 @@ func newState(interval time.Duration) *state {
 	}
 }
 
-// changeSegments adds and removes segments.
+// changeSegments adds and removes segments, and updates which pairs are desired.
 func (s *state) changeSegments(added, removed []topology.Segment) {
 	var keyless topology.Segment
 	publishedKeyless := s.publishes(keyless)
@@ -173,8 +181,8 @@ func (s *state) pair(key Key) *pair {
 	return s.pairs[key]
 }
 
-// changed updates the counts after a change of a pair, and removes a pair that is neither desired nor has objects. due makes
-// the pair due.
+// changed updates the counts after a pair has changed, and queues the pair if due is set. It
+// removes a pair that is not desired and has no objects.
 func (s *state) changed(p *pair, due bool) {
 	var now counts
 	if p.desired {
@@ -188,6 +196,7 @@ func (s *state) changed(p *pair, due bool) {
 	s.counts.current += now.current - p.counts.current
 	s.counts.obsolete += now.obsolete - p.counts.obsolete
 	p.counts = now
+
 	switch {
 	case !p.desired && len(p.objects) == 0:
 		delete(s.pairs, p.key)
@@ -206,8 +215,8 @@ func (s *state) takeDue() []Key {
 	return due
 }
 
-// current returns the object to keep for a desired pair; nil if there is none. Of duplicates it is the oldest, then the first by
-// name, so that all instances keep the same one.
+// current returns the object to keep, or nil if there is none or the pair isn't desired. Among
+// duplicates it picks the oldest, then the first by name, so that all instances keep the same one.
 func (p *pair) current() *storagev1.CSIStorageCapacity {
 	var first *storagev1.CSIStorageCapacity
 	for _, o := range p.objects {
@@ -241,7 +250,8 @@ func (p *pair) indexOf(uid types.UID) int {
 	return slices.IndexFunc(p.objects, func(o object) bool { return o.UID == uid })
 }
 
-// observe stores an object as the watch shows it (expires is zero) or as an own write returned it. A newer known version stays.
+// observe stores an object, unless a newer version is known. expires is zero if the object comes
+// from the watch, and is set if it is the response to a write.
 func (s *state) observe(observed *storagev1.CSIStorageCapacity, expires time.Time) {
 	if p := s.byUID[observed.UID]; p != nil {
 		known := p.objects[p.indexOf(observed.UID)]
@@ -260,10 +270,13 @@ func (s *state) observeWrite(written *storagev1.CSIStorageCapacity, now time.Tim
 	}
 }
 
-// observeUpdate stores an object that has replaced before in the cache. A watch only shows growing versions, so any other
-// is from a new list. That one counts whatever is known: after a restore of etcd, the higher versions do not exist.
+// observeUpdate stores an object that has replaced before in the informer's cache. A watch shows
+// only growing resource versions, so any other version comes from a new list. It overrides what is
+// known, because after a restore of etcd the higher versions no longer exist.
 func (s *state) observeUpdate(before, observed *storagev1.CSIStorageCapacity) {
-	if order, err := resourceversion.CompareResourceVersion(observed.ResourceVersion, before.ResourceVersion); err == nil && order > 0 {
+	if order, err := resourceversion.CompareResourceVersion(
+		observed.ResourceVersion, before.ResourceVersion,
+	); err == nil && order > 0 {
 		s.observe(observed, time.Time{})
 		return
 	}
@@ -277,20 +290,23 @@ func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Tim
 		if p.key == key {
 			hadObject := p.current() != nil
 			p.objects[p.indexOf(observed.UID)] = object{observed, expires}
-			// A deletion in the foreground begins with an update, and the object counts as missing from then on.
+			// A deletion in the foreground begins with an update, and the object counts as missing
+			// from then on.
 			lost := hadObject && p.current() == nil
 			s.changed(p, lost || len(p.surplus()) > 0)
 			return
 		}
 		s.forget(observed.UID)
 	}
+
 	p := s.pair(key)
 	p.objects = append(p.objects, object{observed, expires})
 	s.byUID[observed.UID] = p
 	s.changed(p, len(p.surplus()) > 0)
 }
 
-// forget removes an object that was deleted or is no longer ours. A pair that lost its current object becomes due.
+// forget removes an object that was deleted or is no longer ours. A pair that lost its current
+// object becomes due.
 func (s *state) forget(uid types.UID) {
 	p := s.byUID[uid]
 	if p == nil {
@@ -306,7 +322,7 @@ func (s *state) forget(uid types.UID) {
 	s.changed(p, lost)
 }
 
-// view returns the pair without own writes that have expired.
+// view returns a copy of the pair, after forgetting the writes that the watch never confirmed.
 func (s *state) view(key Key, now time.Time) view {
 	p := s.pairs[key]
 	if p == nil {
@@ -320,7 +336,8 @@ func (s *state) view(key Key, now time.Time) view {
 	return view{key: key, desired: p.desired, classUID: p.classUID, object: p.current(), surplus: p.surplus()}
 }
 
-// begin begins the work on a pair that is due; wait is then zero. needed is false if the pair needs no work now or later.
+// begin starts the work on a pair if it is due, and otherwise returns how long to wait. needed is
+// false if the pair needs no work, now or later.
 func (s *state) begin(key Key, now time.Time) (wait time.Duration, needed bool) {
 	p := s.pairs[key]
 	if p == nil || !p.desired && len(p.surplus()) == 0 {
@@ -349,15 +366,15 @@ func (s *state) fail(key Key, now time.Time) time.Duration {
 	return now.Sub(p.failingSince)
 }
 
-// end ends the work that began at begun and succeeded. The pair is due again after the poll interval; the first time after a
-// random part of it, so that the pairs published at a start are spread over the interval.
+// end schedules the next poll of a pair whose work has succeeded. The first poll comes after a
+// random part of the interval, to spread out the pairs that were published together at startup.
 func (s *state) end(key Key, begun time.Time) {
 	p := s.pairs[key]
 	if p == nil {
 		return
 	}
 	p.failingSince = time.Time{}
-	if p.refresh {
+	if p.refresh { // An event during the work has already made the pair due again.
 		return
 	}
 
@@ -372,8 +389,9 @@ func (s *state) end(key Key, begun time.Time) {
 	p.next = s.firstTick.Add(p.next.Sub(s.firstTick).Truncate(s.interval / ticksPerInterval))
 }
 
-// refreshReachable makes the pairs due whose capacity a volume of the class uses. Those are, for all classes, the segments that the
-// affinity names, or else those that lie within one of its terms. If there are none, they are all segments of the volume's class.
+// refreshReachable makes the pairs due whose capacity a volume of the class may use. These are the
+// pairs of all classes in the segments that the volume's affinity selects. If it selects none, they
+// are all the pairs of the volume's class.
 func (s *state) refreshReachable(class string, affinity *corev1.VolumeNodeAffinity) {
 	found := false
 	if affinity != nil && affinity.Required != nil {
@@ -388,8 +406,8 @@ func (s *state) refreshReachable(class string, affinity *corev1.VolumeNodeAffini
 	}
 }
 
-// refreshSegment makes all pairs of a segment due, or those of the segments within it if it is none of the driver's. It reports
-// whether there are any such segments.
+// refreshSegment makes all pairs of a segment due. If the driver has no such segment, it uses the
+// narrower ones within it, such as the zones of a region. It reports whether it found a segment.
 func (s *state) refreshSegment(segment topology.Segment) bool {
 	matching := []topology.Segment{segment}
 	if _, known := s.segments[segment]; !known {

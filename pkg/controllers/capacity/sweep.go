@@ -19,21 +19,24 @@ import (
 
 const defaultSweepInterval = 5 * time.Minute
 
-// SweeperConfig describes a Sweeper. All fields but Interval are required.
+// SweeperConfig describes a Sweeper, which deletes the CSIStorageCapacity objects of deleted nodes.
+// All fields except Interval are required.
 type SweeperConfig struct {
 	// Client lists and deletes the objects. It should have the rate limit of capacity writes.
 	Client kubernetes.Interface
 	// Metadata lists the Nodes.
 	Metadata metadata.Interface
-	// DriverName and Namespace select the objects.
-	DriverName, Namespace string
-	// Interval is the pause between two sweeps. Default: five minutes.
+	// DriverName selects the objects by their label.
+	DriverName string
+	// Namespace is where the objects are.
+	Namespace string
+	// Interval is the pause between two sweeps. It defaults to five minutes.
 	Interval time.Duration
 }
 
-// Sweeper deletes, in node deployment, the CSIStorageCapacity objects of nodes that no longer exist. Each instance
-// manages only the objects of its own node, and their owner is normally the DaemonSet, so that nothing else deletes
-// them. Only one Sweeper may run for all nodes.
+// Sweeper deletes the CSIStorageCapacity objects of nodes that no longer exist. With
+// --node-deployment, each instance manages only the objects of its own node, and their owner is
+// normally the DaemonSet, so nothing else would delete them. Only one Sweeper may run for all nodes.
 type Sweeper struct {
 	cfg  SweeperConfig
 	gone nodesweep.Sweeper
@@ -56,14 +59,14 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	}}, nil
 }
 
-// Run sweeps until stop ends; a deletion that has begun then finishes with work. It may be called again after it has
-// returned, and then starts from the beginning.
+// Run sweeps until stop ends. A deletion that has begun may continue until work ends. Run may be
+// called again after it has returned, and then starts from the beginning.
 func (s *Sweeper) Run(stop, work context.Context) error {
 	s.gone.Run(stop, work, s.sweep)
 	return nil
 }
 
-// sweep deletes the objects of the nodes that enough sweeps have missed. If a list fails it deletes nothing.
+// sweep deletes the objects of nodes that stay missing. If a list fails, it deletes nothing.
 func (s *Sweeper) sweep(stop, work context.Context) error {
 	objects, err := s.objects(stop)
 	if err != nil {
@@ -73,7 +76,7 @@ func (s *Sweeper) sweep(stop, work context.Context) error {
 	return s.gone.Sweep(stop, work, ofNodes(client, objects))
 }
 
-// ofNodes leaves out the objects of central instances and of other managers.
+// ofNodes returns the objects of per-node instances, without those of central ones or other managers.
 func ofNodes(client storageclient.CSIStorageCapacityInterface, all []storagev1.CSIStorageCapacity) []nodesweep.Object {
 	var found []nodesweep.Object
 	for i := range all {
@@ -91,7 +94,8 @@ func ofNodes(client storageclient.CSIStorageCapacityInterface, all []storagev1.C
 // objects returns the objects of all instances of the driver.
 func (s *Sweeper) objects(ctx context.Context) ([]storagev1.CSIStorageCapacity, error) {
 	options := metav1.ListOptions{
-		LabelSelector: labels.Set{wellknown.LabelDriverName: s.cfg.DriverName}.String(), ResourceVersion: "0",
+		LabelSelector:   labels.Set{wellknown.LabelDriverName: s.cfg.DriverName}.String(),
+		ResourceVersion: "0",
 	}
 	list, err := s.cfg.Client.StorageV1().CSIStorageCapacities(s.cfg.Namespace).List(ctx, options)
 	if err != nil {

@@ -17,34 +17,38 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// writeGrace is how long a write may continue after a stop: enough for a request that was sent, not for one that waits
-// for the rate limiter.
+// writeGrace is how long the write of a CSIStorageCapacity object may continue during a shutdown.
+// It is enough for a request that has been sent, but not for one that waits for the rate limiter.
 const writeGrace = time.Second
 
-// process brings one pair up to date if it is due.
+// process is the workqueue's handler. It updates the object for one pair of StorageClass and
+// topology segment, if the pair has changed or its poll interval has elapsed.
 func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	begun := time.Now()
 	if next, due := c.begin(key, begun); !due {
 		return next
 	}
-	asking, cancel := loop.UntilStop(ctx, 0)
+
+	driverCtx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	writing, cancel := loop.UntilStop(ctx, writeGrace)
+	writeCtx, cancel := loop.UntilStop(ctx, writeGrace)
 	defer cancel()
-	if err := c.sync(asking, writing, key); err != nil {
-		if asking.Err() == nil {
+	if err := c.sync(driverCtx, writeCtx, key); err != nil {
+		if driverCtx.Err() == nil {
 			klog.FromContext(ctx).Error(err, "Failed to update the storage capacity; retrying")
 		}
 		return loop.Requeue()
 	}
+
 	c.loop.Forget(key)
 	c.change(func(s *state) { s.end(key, begun) })
 	next, _ := c.begin(key, time.Now())
 	return next
 }
 
-// begin reports whether the object for the key's StorageClass and segment must be refreshed now. If not, next tells
-// the queue when to bring the key back: after the rest of its wait, or never if there is nothing to publish or delete.
+// begin reports whether the object for the key's StorageClass and segment must be refreshed now. If
+// not, next tells the queue when to bring the key back: after the rest of its wait, or never if
+// there is nothing to publish or delete.
 func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) {
 	var wait time.Duration
 	var needed bool
@@ -55,16 +59,16 @@ func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) 
 	return loop.RequeueAfter(wait), wait == 0
 }
 
-// sync deletes the surplus objects of a pair, and updates the one that stays. asking is for calls to the driver,
-// writing for requests to the API server.
-func (c *Controller) sync(asking, writing context.Context, key Key) error {
+// sync deletes the duplicate and obsolete objects of a pair, and updates the one that stays.
+// driverCtx is for calls to the driver, and writeCtx is for writes to the API server.
+func (c *Controller) sync(driverCtx, writeCtx context.Context, key Key) error {
 	v := c.view(key)
 	var errs []error
 	for _, object := range v.surplus {
-		errs = append(errs, c.delete(writing, object))
+		errs = append(errs, c.delete(writeCtx, object))
 	}
 	if v.desired {
-		errs = append(errs, c.publish(asking, writing, key))
+		errs = append(errs, c.publish(driverCtx, writeCtx, key))
 	}
 	return errors.Join(errs...)
 }
@@ -75,28 +79,31 @@ func (c *Controller) view(key Key) view {
 	return v
 }
 
-// publish reads the capacity of a pair from the driver and writes it to the API server, unless asking has ended by
-// then.
-func (c *Controller) publish(asking, writing context.Context, key Key) error {
+// publish reads the capacity of a pair from the driver and writes it to the API server, unless
+// driverCtx has ended by then.
+func (c *Controller) publish(driverCtx, writeCtx context.Context, key Key) error {
 	class := c.cfg.Classes.Class(key.Class)
 	if class == nil || !eligible(class, c.id.driver, c.cfg.ForImmediateBinding) {
-		return nil // classChanged follows
+		return nil // classChanged is about to remove the pair.
 	}
-	// Unlike CreateVolume, this call includes the reserved parameters, because some drivers use them to find their Secret.
-	answer, err := c.cfg.Driver.GetCapacity(asking, &csi.GetCapacityRequest{
-		Parameters: class.Parameters, AccessibleTopology: key.Segment.CSI(),
+
+	// Unlike CreateVolume, this call includes the reserved parameters, because some drivers use
+	// them to find their Secret.
+	answer, err := c.cfg.Driver.GetCapacity(driverCtx, &csi.GetCapacityRequest{
+		Parameters:         class.Parameters,
+		AccessibleTopology: key.Segment.CSI(),
 	})
-	var a amount
+	var reported amount
 	if isRefusal(err) {
 		c.warn(class, "GetCapacity", err)
 	} else if err == nil {
-		a, err = amountOf(answer)
+		reported, err = amountOf(answer)
 	}
-	if asking.Err() != nil { // A call that a shutdown has canceled says nothing about the class.
-		return context.Cause(asking)
+	if driverCtx.Err() != nil { // A call that a shutdown has canceled says nothing about the class.
+		return context.Cause(driverCtx)
 	}
 	if err != nil {
-		return errors.Join(c.callFailed(asking, key, class, err), c.deleteIfOfEarlierClass(writing, key, class))
+		return errors.Join(c.callFailed(driverCtx, key, class, err), c.deleteIfOfEarlierClass(writeCtx, key, class))
 	}
 
 	// The pair may have changed during the call.
@@ -105,8 +112,8 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 		return nil
 	}
 	id := c.id
-	id.owner = c.ownerFor(asking, v.object)
-	err = c.write(writing, v, plan(v, id, a))
+	id.owner = c.ownerFor(driverCtx, v.object)
+	err = c.write(writeCtx, v, plan(v, id, reported))
 	c.change(func(s *state) { s.recordClass(key, class) }) // Even a write that has failed may have taken effect.
 	// Without a response from the API server, the Warning would arrive only after the outage.
 	if response, isAnswered := errors.AsType[*apierrors.StatusError](err); isAnswered {
@@ -115,12 +122,13 @@ func (c *Controller) publish(asking, writing context.Context, key Key) error {
 	return err
 }
 
-// write creates or updates the object of a pair, as plan returned it.
+// write creates or updates the object that plan has returned, which is nil if nothing has changed.
 func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSIStorageCapacity) error {
 	logger := klog.FromContext(ctx)
 	if object == nil {
 		return nil
 	}
+
 	if v.object == nil {
 		created, err := c.client.Create(ctx, object, metav1.CreateOptions{})
 		if err != nil {
@@ -130,8 +138,9 @@ func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSISto
 		logger.V(2).Info("Created capacity object", "CSIStorageCapacity", klog.KObj(created), "capacity", created.Capacity)
 		return nil
 	}
+
 	if owner := metav1.GetControllerOfNoCopy(object); !owned(v.object, owner) && len(v.object.OwnerReferences) > 0 {
-		c.otherOwner.Do(func() {
+		c.logOtherOwner.Do(func() {
 			logger.Info("Replacing the controlling owner of the capacity objects",
 				"CSIStorageCapacity", klog.KObj(object), "owner", owner.Kind+"/"+owner.Name)
 		})
@@ -157,8 +166,8 @@ func (c *Controller) delete(ctx context.Context, object *storagev1.CSIStorageCap
 	return nil
 }
 
-// deleteObject deletes an object, but not one that was created later with the same name. It returns nil if the object
-// is gone.
+// deleteObject deletes an object, but not one that was created later with the same name. It returns
+// nil if the object is gone.
 func deleteObject(
 	ctx context.Context, client storageclient.CSIStorageCapacityInterface, object *storagev1.CSIStorageCapacity,
 ) error {
