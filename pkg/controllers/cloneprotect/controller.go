@@ -21,13 +21,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// orphanPoll is the interval of the checks whether an orphaned operation still holds a source. No event follows its
-// end, and a check sends no request.
+// orphanPoll is how often the controller checks whether the driver may still be copying a source
+// PVC for an orphan, which is a clone whose own PVC is gone or being deleted. No event announces
+// the end of that copy, and the check sends no request.
 const orphanPoll = time.Second
 
 // Claims is the cache of claims. It is implemented by *cluster.Informers.
 type Claims interface {
-	// Claim returns a claim; nil if the cache does not have it.
+	// Claim returns a claim, or nil if the cache does not have it.
 	Claim(namespace, name string) *corev1.PersistentVolumeClaim
 	// ClaimsBySource returns the claims of all namespaces whose source has this key.
 	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
@@ -37,7 +38,7 @@ type Claims interface {
 
 var _ Claims = (*cluster.Informers)(nil)
 
-// Outstanding has the operations of this process whose volume may exist without a PersistentVolume.
+// Outstanding knows the volumes that this process has requested and that may exist without a PV.
 type Outstanding interface {
 	// ForSource reports whether one of them has the source with this key (source.ClaimKey).
 	ForSource(key string) bool
@@ -49,26 +50,29 @@ type Config struct {
 	Claims Claims
 	// Client writes claims. Required.
 	Client kubernetes.Interface
-	// Driver is the name of the driver, and PV returns a cached PersistentVolume, nil for none. They identify the sources
-	// of other drivers, which are left alone. A PV that isn't cached is read with Client. Without PV all sources count as those of this driver.
+	// Driver is the name of the CSI driver. The sources of other drivers are left alone.
 	Driver string
-	PV     func(name string) *corev1.PersistentVolume
-	// Outstanding protects the sources of operations whose claim is gone, for at most RetryMax from the deletion of the
-	// source. Nil: there are none.
+	// PV returns a cached PersistentVolume, or nil, in which case it is read with Client. If the
+	// function itself is nil, all sources count as those of this driver.
+	PV func(name string) *corev1.PersistentVolume
+	// Outstanding, if not nil, protects the sources of clones whose claim is gone, for at most
+	// RetryMax after the source was deleted.
 	Outstanding Outstanding
-	// Grants returns ReferenceGrants. Nil: clones are in the namespace of their source (the feature gate
-	// CrossNamespaceVolumeDataSource is off).
+	// Grants returns ReferenceGrants. It is nil if the feature gate CrossNamespaceVolumeDataSource
+	// is off, so that clones are in the namespace of their source.
 	Grants source.Grants
-	// Threads is the number of workers (--cloning-protection-threads). Zero: nothing is processed.
+	// Threads is the number of workers (--cloning-protection-threads). With zero, nothing is processed.
 	Threads int
-	// RetryStart and RetryMax bound the back-off (--retry-interval-start, -max). Required.
-	RetryStart, RetryMax time.Duration
-	// Spread is the longest random delay before a source is processed. In node deployment it keeps the instances from writing the same
-	// claim at the same time. Zero: no delay.
+	// RetryStart is the first backoff (--retry-interval-start). Required.
+	RetryStart time.Duration
+	// RetryMax limits the backoff (--retry-interval-max). Required.
+	RetryMax time.Duration
+	// Spread is the longest random delay before a source is processed, and may be zero. With
+	// --node-deployment, it keeps the instances from writing the same claim at the same time.
 	Spread time.Duration
 }
 
-// Controller removes the finalizers of source claims.
+// Controller removes the finalizer from a deleted source PVC once no clone needs that PVC.
 type Controller struct {
 	cfg   Config
 	users protection.Users
@@ -80,6 +84,7 @@ func New(cfg Config) (*Controller, error) {
 	if cfg.Claims == nil || cfg.Client == nil {
 		return nil, errors.New("cloneprotect: Claims and Client are required")
 	}
+
 	users := protection.Users{Claims: cfg.Claims.ClaimsBySource, Grants: cfg.Grants, OrphanLimit: cfg.RetryMax}
 	if cfg.Outstanding != nil {
 		users.Operations = cfg.Outstanding.ForSource
@@ -87,8 +92,10 @@ func New(cfg Config) (*Controller, error) {
 	c := &Controller{cfg: cfg, users: users}
 	var err error
 	c.loop, err = loop.New(loop.Config[types.NamespacedName]{
-		Name: "cloneprotection", Workers: cfg.Threads,
-		RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax,
+		Name:       "cloneprotection",
+		Workers:    cfg.Threads,
+		RetryStart: cfg.RetryStart,
+		RetryMax:   cfg.RetryMax,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cloneprotect: %w", err)
@@ -96,7 +103,7 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
-// Run processes claims until stop ends, finishes those that workers have begun with work, and returns.
+// Run processes claims until stop ends. Workers may finish their current claim until work ends.
 func (c *Controller) Run(stop, work context.Context) error {
 	if _, err := c.cfg.Claims.OnClaim(c.changed); err != nil {
 		return fmt.Errorf("cloneprotect: %w", err)
@@ -105,11 +112,13 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// changed adds the claim to the queue if it waits for the removal of the finalizer, and its source if the claim no longer needs that.
+// changed queues a claim that waits for the removal of its finalizer. If the claim was a pending
+// clone and is now bound, being deleted or gone, it queues the clone's source too.
 func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
 	if after != nil && protected(after) {
 		c.enqueue(types.NamespacedName{Namespace: after.Namespace, Name: after.Name})
 	}
+
 	if before == nil || !source.Pending(before) || after != nil && source.Pending(after) && after.DeletionTimestamp == nil {
 		return
 	}
@@ -125,14 +134,15 @@ func (c *Controller) enqueue(name types.NamespacedName) {
 	c.loop.AddAfter(name, jitter.Between(0, c.cfg.Spread))
 }
 
-// process removes the finalizer of one source if no clone needs the source. The event of the last clone adds the source to the queue again;
-// the retries are a fallback.
+// process removes the finalizer of one source if no clone needs it. The watch event of the last
+// clone queues the source again, so the retries are only a fallback.
 func (c *Controller) process(ctx context.Context, name types.NamespacedName) loop.Result {
 	logger := klog.FromContext(ctx)
 	claim := c.cfg.Claims.Claim(name.Namespace, name.Name)
 	if claim == nil || !protected(claim) || c.ofOtherDriver(c.cachedPV(claim)) {
 		return loop.Done()
 	}
+
 	held, next := c.isHeld(logger, claim)
 	if held {
 		return next
@@ -166,14 +176,16 @@ func (c *Controller) isHeld(logger klog.Logger, claim *corev1.PersistentVolumeCl
 	hold, err := c.users.Hold(source.ClaimKey(claim.Namespace, claim.Name), claim.DeletionTimestamp)
 	switch {
 	case err != nil:
-		logger.Error(err, "Cannot determine whether a clone needs the source, keeping its finalizer", "PVC", klog.KObj(claim))
+		logger.Error(err, "Cannot determine whether a clone needs the source, keeping its finalizer",
+			"PVC", klog.KObj(claim))
 		return true, loop.Requeue()
 	case hold.Claim != nil:
 		logger.V(4).Info("Keeping the finalizer of the source: a clone is not bound",
 			"PVC", klog.KObj(claim), "clone", klog.KObj(hold.Claim))
 		return true, loop.Requeue()
 	case hold.Orphan:
-		logger.V(4).Info("Keeping the finalizer of the source: it is being cloned", "PVC", klog.KObj(claim), "until", hold.Until)
+		logger.V(4).Info("Keeping the finalizer of the source: it is being cloned",
+			"PVC", klog.KObj(claim), "until", hold.Until)
 		return true, loop.RequeueAfter(min(orphanPoll, time.Until(hold.Until)))
 	}
 	return false, loop.Done()
@@ -187,17 +199,20 @@ func (c *Controller) cachedPV(claim *corev1.PersistentVolumeClaim) *corev1.Persi
 	return c.cfg.PV(claim.Spec.VolumeName)
 }
 
-// currentPV is cachedPV, but asks the API server for a PV that the cache lacks. The cache of a
-// node has no PVs of other drivers.
-func (c *Controller) currentPV(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*corev1.PersistentVolume, error) {
+// currentPV is like cachedPV, but asks the API server for a PV that the cache lacks. With
+// --node-deployment, the cache has no PVs of other drivers.
+func (c *Controller) currentPV(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim,
+) (*corev1.PersistentVolume, error) {
 	if pv := c.cachedPV(claim); pv != nil || c.cfg.PV == nil || claim.Spec.VolumeName == "" {
 		return pv, nil
 	}
 	return (&lookup.Reader{Client: c.cfg.Client}).PV(ctx, claim.Spec.VolumeName)
 }
 
-// ofOtherDriver reports whether pv, which may be nil, belongs to another CSI driver. All drivers use the same
-// finalizer, but only that one knows its operations. Any driver may release a claim without a CSI volume.
+// ofOtherDriver reports whether pv, which may be nil, belongs to another CSI driver. All drivers
+// use the same finalizer, but only that driver's sidecar knows which copies are in progress. Any
+// driver may release a claim that has no CSI volume.
 func (c *Controller) ofOtherDriver(pv *corev1.PersistentVolume) bool {
 	return pv != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver != c.cfg.Driver
 }

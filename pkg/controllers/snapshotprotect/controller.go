@@ -24,7 +24,7 @@ import (
 const (
 	// component is the controller's name in logs and in the metric of panics.
 	component = "snapshotprotection"
-	// groupVersion is the only version of the API that is used.
+	// groupVersion is the only version of the snapshot API that the controller uses.
 	groupVersion = wellknown.GroupSnapshot + "/v1"
 	// jitterFactor is the largest random part of Interval that is added to each pause.
 	jitterFactor = 0.1
@@ -38,7 +38,7 @@ type Claims interface {
 
 var _ Claims = (*cluster.Informers)(nil)
 
-// Outstanding has the operations of this process whose volume may exist without a PersistentVolume.
+// Outstanding knows the volumes that this process has requested and that may exist without a PV.
 type Outstanding interface {
 	// ForSource reports whether one of them has the source with this key (source.SnapshotKey).
 	ForSource(key string) bool
@@ -56,36 +56,40 @@ type Config struct {
 	Discovery discovery.ServerResourcesInterface
 	// Driver is the name of the driver. Required.
 	Driver string
-	// Grants returns ReferenceGrants. Nil: claims use only snapshots of their own namespace (the feature gate
-	// CrossNamespaceVolumeDataSource is off).
+	// Grants returns ReferenceGrants. It is nil if the feature gate CrossNamespaceVolumeDataSource
+	// is off, so that claims use only snapshots of their own namespace.
 	Grants source.Grants
-	// Outstanding lets operations whose claim is gone hold their snapshots. Nil: there are none.
+	// Outstanding, if not nil, lets restores whose claim is gone hold their snapshots.
 	//
 	// Deprecated: leave it nil; see OrphanLimit.
 	Outstanding Outstanding
-	// OrphanLimit is how long such operations hold a snapshot after its deletion (--retry-interval-max). Zero: no limit.
+	// OrphanLimit is how long such restores hold a snapshot after its deletion
+	// (--retry-interval-max). Zero means no limit.
 	//
-	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot. The snapshot controller
-	// deletes the data in spite of the finalizer, so the hold only delays the deletion of the namespace.
+	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot.
+	// The snapshot controller deletes the data in spite of the finalizer, so the hold only delays
+	// the deletion of the namespace.
 	OrphanLimit time.Duration
 	// Interval is the pause between two sweeps (--snapshot-orphan-sweep-interval). Required.
 	Interval time.Duration
-	// Spread is the longest random delay before the first sweep, for the many instances of node deployment. Zero: no
-	// delay.
+	// Spread is the longest random delay before the first sweep, and may be zero. It keeps the many
+	// instances of --node-deployment from sweeping at the same time.
 	Spread time.Duration
-	// Recheck is the interval of the checks whether VolumeSnapshots are served and may be listed. Default: 3 minutes, or
-	// Interval if that is shorter.
+	// Recheck is how often the controller checks whether VolumeSnapshots are served and may be
+	// listed. It defaults to three minutes, or to Interval if that is shorter.
 	Recheck time.Duration
 }
 
-// Controller sweeps the snapshots.
+// Controller periodically lists all VolumeSnapshots, and removes the finalizer that protects the
+// source of a restore from those that no PVC needs anymore.
 type Controller struct{ cfg Config }
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
 	if cfg.Claims == nil || cfg.Client == nil || cfg.Snapshots == nil || cfg.Discovery == nil || cfg.Driver == "" ||
 		cfg.Interval <= 0 {
-		return nil, errors.New("snapshotprotect: Claims, Client, Snapshots, Discovery, Driver and an Interval above zero are required")
+		return nil, errors.New(
+			"snapshotprotect: Claims, Client, Snapshots, Discovery, Driver and an Interval above zero are required")
 	}
 	if cfg.Recheck <= 0 {
 		cfg.Recheck = min(3*time.Minute, cfg.Interval)
@@ -93,15 +97,16 @@ func New(cfg Config) (*Controller, error) {
 	return &Controller{cfg: cfg}, nil
 }
 
-// Run waits until VolumeSnapshots are served and may be listed, then sweeps until stop ends, and finishes the current
-// snapshot with work.
+// Run waits until VolumeSnapshots are served and may be listed, and then sweeps until stop ends.
+// The update of the current snapshot may continue until work ends.
 func (c *Controller) Run(stop, work context.Context) error {
 	logger := klog.LoggerWithName(klog.FromContext(work), component)
 	stop = klog.NewContext(stop, logger)
 	work = klog.NewContext(work, logger)
-	if !c.waitForAPI(stop) || !c.waitForRight(stop) {
+	if !c.waitForAPI(stop) || !c.waitForPermission(stop) {
 		return nil
 	}
+
 	logger.Info("Sweeping snapshots for orphaned finalizers", "interval", c.cfg.Interval)
 	if c.cfg.Spread > 0 {
 		select {
@@ -109,8 +114,11 @@ func (c *Controller) Run(stop, work context.Context) error {
 		case <-time.After(jitter.Between(0, c.cfg.Spread)):
 		}
 	}
+
 	wait.JitterUntilWithContext(stop, func(context.Context) {
-		if err := loop.Guard(work, component, func() error { return c.sweep(stop, work) }); err != nil && stop.Err() == nil {
+		if err := loop.Guard(work, component, func() error {
+			return c.sweep(stop, work)
+		}); err != nil && stop.Err() == nil {
 			logger.Error(err, "Some snapshots could not be swept, the next sweep tries again", "after", c.cfg.Interval)
 		}
 	}, c.cfg.Interval, jitterFactor, true)
@@ -136,15 +144,16 @@ func (c *Controller) waitForAPI(ctx context.Context) bool {
 	}) == nil
 }
 
-// waitForRight returns true once the list of snapshots is not forbidden, and false if ctx ends before. The ClusterRoles
-// of older releases lack the right, and an API server that is starting refuses everything.
-func (c *Controller) waitForRight(ctx context.Context) bool {
+// waitForPermission returns true once listing snapshots is not forbidden, and false if ctx ends first.
+// The ClusterRoles of older releases lack the permission, and a starting API server refuses everything.
+func (c *Controller) waitForPermission(ctx context.Context) bool {
 	logged := false
 	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {
 		_, err := c.cfg.Snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
-		forbidden := apierrors.IsForbidden(err) // sweep reports other errors
+		forbidden := apierrors.IsForbidden(err) // The sweep reports other errors.
 		if forbidden && !logged {
-			klog.FromContext(ctx).Info("Snapshots are not swept: grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io",
+			klog.FromContext(ctx).Info(
+				"Snapshots are not swept: grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io",
 				"reason", err.Error(), "recheck", c.cfg.Recheck)
 			logged = true
 		}

@@ -15,7 +15,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
 )
 
-// acceptMetadata asks for a list with only the metadata of each object.
+// acceptMetadata is the Accept header that asks the API server to list only the metadata of the
+// VolumeSnapshots, preferably as protobuf.
 const acceptMetadata = runtime.ContentTypeProtobuf + ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1," +
 	runtime.ContentTypeJSON + ";as=PartialObjectMetadataList;g=meta.k8s.io;v=v1," + runtime.ContentTypeJSON
 
@@ -26,7 +27,9 @@ const acceptMetadata = runtime.ContentTypeProtobuf + ";as=PartialObjectMetadataL
 func eachSnapshot(ctx context.Context, snapshots snapclientset.Interface, visit func(*metav1.ObjectMeta)) error {
 	client, _ := snapshots.SnapshotV1().RESTClient().(*rest.RESTClient)
 	if client == nil { // A fake clientset has only the typed methods.
-		for snapshot, err := range cluster.Items[snapv1.VolumeSnapshot](ctx, snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List) {
+		for snapshot, err := range cluster.Items[snapv1.VolumeSnapshot](
+			ctx, snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List,
+		) {
 			if err != nil {
 				return err
 			}
@@ -44,6 +47,7 @@ func eachSnapshot(ctx context.Context, snapshots snapclientset.Interface, visit 
 	return readMetadata(bufio.NewReader(stream), visit)
 }
 
+// readMetadata decodes a list in JSON or protobuf. Only protobuf is decoded one item at a time.
 func readMetadata(body *bufio.Reader, visit func(*metav1.ObjectMeta)) error {
 	if !protolist.IsProtobuf(body) {
 		var list metav1.PartialObjectMetadataList

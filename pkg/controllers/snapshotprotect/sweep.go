@@ -18,29 +18,33 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// candidate is a snapshot with the finalizer that is not known to be in use.
+// candidate is a VolumeSnapshot that has the finalizer of a restore, although no PVC is known to be
+// waiting for a volume from it.
 type candidate struct {
-	name    types.NamespacedName
-	uid     types.UID
-	deleted *metav1.Time
+	name      types.NamespacedName
+	uid       types.UID
+	deletedAt *metav1.Time
 }
 
 // key is the source.Key of the claims that are restored from the snapshot.
 func (c candidate) key() string { return source.SnapshotKey(c.name.Namespace, c.name.Name) }
 
-// sweep removes the finalizer from all snapshots that no claim needs. It lists the snapshots before the claims: a claim exists before its
-// snapshot gets the finalizer, so it is always in the later list. A snapshot is skipped if something about it cannot be read.
+// sweep removes the finalizer from all snapshots that no claim needs, and skips those about which
+// something can't be read. It lists the snapshots before the claims. A claim exists before its
+// snapshot gets the finalizer, so it can't be missing from the later list.
 func (c *Controller) sweep(stop, work context.Context) error {
 	var failures loop.Failures
 	candidates, err := c.candidates(stop)
 	failures.Add(err)
-	usages := map[string]usage{} // by namespace of the claims; nil if they cannot be read
+
+	// The claims of each namespace are listed once. The entry stays nil if that fails.
+	usages := map[string]usage{}
 	for _, candidate := range candidates {
 		if stop.Err() != nil {
 			return context.Cause(stop)
 		}
 		namespace := candidate.name.Namespace
-		if c.cfg.Grants != nil { // claims of other namespaces may use the snapshot
+		if c.cfg.Grants != nil { // Claims in other namespaces may use the snapshot.
 			namespace = metav1.NamespaceAll
 		}
 		if _, listed := usages[namespace]; !listed {
@@ -50,6 +54,7 @@ func (c *Controller) sweep(stop, work context.Context) error {
 				return err
 			}))
 		}
+
 		if used := usages[namespace]; used != nil {
 			if err := loop.Guard(work, component, func() error { return c.release(work, candidate, used) }); err != nil {
 				failures.Add(fmt.Errorf("snapshot %q: %w", candidate.name, err))
@@ -59,7 +64,7 @@ func (c *Controller) sweep(stop, work context.Context) error {
 	return failures.Err()
 }
 
-// candidates lists the snapshots with the finalizer that are not known to be in use. With an error it returns those found before it.
+// candidates lists the candidates. If the list fails, it also returns those that it found until then.
 func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 	var found []candidate
 	err := eachSnapshot(ctx, c.cfg.Snapshots, func(snapshot *metav1.ObjectMeta) {
@@ -67,10 +72,11 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 			return
 		}
 		candidate := candidate{
-			name: types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
-			uid:  snapshot.UID, deleted: snapshot.DeletionTimestamp,
+			name:      types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
+			uid:       snapshot.UID,
+			deletedAt: snapshot.DeletionTimestamp,
 		}
-		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse { // release reports the error
+		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse { // release reports the error.
 			found = append(found, candidate)
 		}
 	})
@@ -80,10 +86,11 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 	return found, nil
 }
 
-// knownInUse reports whether an operation of this process or a claim in the cache uses the source. It sends no request for claims.
+// knownInUse reports whether a cached claim, or a restore that this process has begun, uses the
+// snapshot. It sends no request for claims.
 func (c *Controller) knownInUse(ctx context.Context, candidate candidate) (inUse bool, err error) {
 	err = loop.Guard(ctx, component, func() error {
-		hold, err := c.users().Hold(candidate.key(), candidate.deleted)
+		hold, err := c.users().Hold(candidate.key(), candidate.deletedAt)
 		inUse = hold.Held()
 		return err
 	})
@@ -99,14 +106,17 @@ func (c *Controller) users() protection.Users {
 	return users
 }
 
-// usage has the keys of the sources that claims need. The value is an error if that cannot be determined, else nil.
+// usage has the keys of the data sources that claims need or may need. The value is nil if the need
+// is certain, and otherwise is the error that kept it from being determined.
 type usage map[string]error
 
-// usedIn reads from the API server which sources the claims of a namespace use: another instance may have added the finalizer for a claim
-// that is not in the cache yet.
+// usedIn asks the API server which sources the claims of a namespace use, because another instance
+// may have added the finalizer for a claim that is not in the cache yet.
 func (c *Controller) usedIn(ctx context.Context, namespace string) (usage, error) {
 	used := usage{}
-	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, c.cfg.Client.CoreV1().PersistentVolumeClaims(namespace).List) {
+	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](
+		ctx, c.cfg.Client.CoreV1().PersistentVolumeClaims(namespace).List,
+	) {
 		if err != nil {
 			return nil, fmt.Errorf("list PVCs of namespace %q: %w", namespace, err)
 		}
@@ -115,27 +125,29 @@ func (c *Controller) usedIn(ctx context.Context, namespace string) (usage, error
 	return used, nil
 }
 
-// add adds the source of a claim. One that is being deleted holds it only for a time, which knownInUse decides.
+// add records the source of a claim, if the claim needs it.
 func (u usage) add(claim *corev1.PersistentVolumeClaim, grants source.Grants) {
 	key := source.Key(claim)
-	by, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
+	user, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
 	switch _, known := u[key]; {
 	case key == "", claim.DeletionTimestamp != nil:
-	case by != nil:
+		// The claim has no source, or is being deleted, in which case knownInUse decides.
+	case user != nil:
 		u[key] = nil
 	case err != nil && !known:
 		u[key] = err
 	}
 }
 
-// release removes the finalizer from a candidate that is not in use and belongs to the driver. After a conflict the next sweep tries again.
+// release removes the finalizer from a candidate that is not in use and belongs to the driver.
 func (c *Controller) release(ctx context.Context, candidate candidate, used usage) error {
-	if unknown, inUse := used[candidate.key()]; inUse {
-		return unknown
+	if usageErr, inUse := used[candidate.key()]; inUse {
+		return usageErr
 	}
 	if inUse, err := c.knownInUse(ctx, candidate); err != nil || inUse {
 		return err
 	}
+
 	var contentErr error
 	isOwn := func(live *snapv1.VolumeSnapshot) (own bool, _ error) {
 		own, contentErr = protection.OwnsContent(ctx, c.cfg.Snapshots, c.cfg.Driver, protection.ContentName(live))
@@ -144,7 +156,7 @@ func (c *Controller) release(ctx context.Context, candidate candidate, used usag
 	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, isOwn)
 	switch {
 	case apierrors.IsConflict(err):
-		return nil
+		return nil // The next sweep tries again.
 	case apierrors.IsForbidden(err) && contentErr == nil:
 		return fmt.Errorf("%w; grant the verb update on volumesnapshots.snapshot.storage.k8s.io", err)
 	}

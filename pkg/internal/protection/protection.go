@@ -21,43 +21,46 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// Hold is why a source keeps its finalizer. The zero value means that nothing holds it.
+// Hold says why a PVC or VolumeSnapshot that is the data source of a new volume must keep its
+// finalizer. The zero value means that the finalizer may be removed.
 type Hold struct {
 	// Claim is a claim that waits for a volume from the source. It holds the source without a time limit.
 	Claim *corev1.PersistentVolumeClaim
 	// Orphan reports that the driver may still read the source, for a volume that no claim waits for.
 	Orphan bool
-	// Until is when the hold of an orphan ends; zero if no end is set.
+	// Until is when the hold of an orphan ends. It is zero if no end is set.
 	Until time.Time
 }
 
 // Held reports whether the finalizer must stay.
 func (h Hold) Held() bool { return h.Claim != nil || h.Orphan }
 
-// Users knows the claims and operations that use sources. Keys are those of source.Key.
+// Users finds out who still uses a data source. Sources are identified by their source.Key.
 type Users struct {
 	// Claims returns the cached claims that name a source.
 	Claims func(key string) []*corev1.PersistentVolumeClaim
 	// Grants is nil if claims cannot use sources in other namespaces.
 	Grants source.Grants
-	// Operations, optional, reports whether an outstanding operation of this process uses a source.
+	// Operations, if not nil, reports whether this process has requested a volume from a source,
+	// and that volume may exist without a PersistentVolume.
 	Operations func(key string) bool
 	// OrphanLimit is how long orphans hold a source after its deletion timestamp. Zero means no limit.
 	OrphanLimit time.Duration
-	// IgnoreOrphans lets only living claims hold a source. It is for snapshots: the snapshot controller deletes their
-	// data whatever finalizers they have, so the hold of an orphan would only delay the deletion of the namespace.
+	// IgnoreOrphans lets only claims that aren't being deleted hold a source. It is meant for
+	// snapshots. The snapshot controller deletes their data whatever finalizers they have, so the
+	// hold of an orphan would only delay the deletion of the namespace.
 	IgnoreOrphans bool
 }
 
-// Hold returns what holds a source with that deletion timestamp, which may be nil. It sends no request. After an error
-// the finalizer must stay.
+// Hold returns what holds a source. deleted is the source's deletion timestamp, and may be nil.
+// Hold sends no request. After an error, the finalizer must stay.
 func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
-	var living, leaving []*corev1.PersistentVolumeClaim
+	var living, terminating []*corev1.PersistentVolumeClaim
 	for _, claim := range u.Claims(key) {
 		if claim.DeletionTimestamp == nil {
 			living = append(living, claim)
 		} else {
-			leaving = append(leaving, claim)
+			terminating = append(terminating, claim)
 		}
 	}
 	if claim, err := source.InUse(living, u.Grants); claim != nil || err != nil || u.IgnoreOrphans {
@@ -74,16 +77,17 @@ func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
 	if u.Operations != nil && u.Operations(key) {
 		return orphan, nil
 	}
-	// Another process may have an operation for a claim that is being deleted.
-	if claim, err := source.InUse(leaving, u.Grants); claim == nil {
+	// Another process may be creating the volume of a claim that is being deleted.
+	if claim, err := source.InUse(terminating, u.Grants); claim == nil {
 		return Hold{}, err
 	}
 	return orphan, nil
 }
 
-// ReleaseSnapshot removes the finalizer from a snapshot, or returns what holds it. It leaves a snapshot alone if that is
-// gone, has another UID ("" means any), or if isOwn returns false for it.
-func (u Users) ReleaseSnapshot(ctx context.Context, client snapclientset.Interface, name types.NamespacedName, uid types.UID,
+// ReleaseSnapshot removes the finalizer from a snapshot, or returns what holds it. It leaves a
+// snapshot alone if that is gone, has another UID ("" means any), or if isOwn returns false for it.
+func (u Users) ReleaseSnapshot(
+	ctx context.Context, client snapclientset.Interface, name types.NamespacedName, uid types.UID,
 	isOwn func(*snapv1.VolumeSnapshot) (bool, error),
 ) (Hold, error) {
 	var hold Hold
@@ -96,11 +100,12 @@ func (u Users) ReleaseSnapshot(ctx context.Context, client snapclientset.Interfa
 			undecided = err
 			return false
 		}
-		// After all reads, because a restore may have begun during them.
+		// This check comes after all reads, because a restore may have begun during them.
 		hold, undecided = u.Hold(source.SnapshotKey(name.Namespace, name.Name), live.DeletionTimestamp)
 		if undecided != nil || hold.Held() {
 			return false
 		}
+
 		klog.FromContext(ctx).V(2).Info("Removing the finalizer of the snapshot", "VolumeSnapshot", klog.KObj(live))
 		live.Finalizers, _ = cluster.RemoveFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
 		return true
@@ -111,7 +116,7 @@ func (u Users) ReleaseSnapshot(ctx context.Context, client snapclientset.Interfa
 	return hold, undecided
 }
 
-// ContentName returns the name of the snapshot's content; "" if there is none yet.
+// ContentName returns the name of the snapshot's VolumeSnapshotContent, or "" if there is none yet.
 func ContentName(snapshot *snapv1.VolumeSnapshot) string {
 	if snapshot.Status != nil && snapshot.Status.BoundVolumeSnapshotContentName != nil {
 		return *snapshot.Status.BoundVolumeSnapshotContentName
@@ -119,8 +124,8 @@ func ContentName(snapshot *snapv1.VolumeSnapshot) string {
 	return ptr.Deref(snapshot.Spec.Source.VolumeSnapshotContentName, "")
 }
 
-// OwnsContent reads a VolumeSnapshotContent and reports whether it is one of the driver. Without a content it returns
-// true: any driver may then remove the finalizer.
+// OwnsContent reads a VolumeSnapshotContent and reports whether it belongs to the driver. It
+// returns true if there is no content, because any driver may then remove the finalizer.
 func OwnsContent(ctx context.Context, client snapclientset.Interface, driver, name string) (bool, error) {
 	if name == "" {
 		return true, nil
