@@ -25,23 +25,26 @@ const (
 	defaultInterval    = 30 * time.Second
 	defaultClaimGrace  = time.Minute
 	defaultVolumeGrace = 5 * time.Minute
-	// maxPerRound bounds the number of claims, and of PersistentVolumes, that one round changes, so that one node with
-	// many of them does not delay the others.
+	// maxPerRound limits how many claims, and how many PersistentVolumes, one round of checks
+	// changes, so that a node with many of them does not delay the others.
 	maxPerRound = 100
 )
 
-// Cache is implemented by *cluster.Informers. Its objects are read-only.
+// Cache supplies the PVCs and PVs that may be waiting for a lost node. Its objects are read-only.
+// It is implemented by *cluster.Informers.
 type Cache interface {
-	// OnClaim and OnPV register handlers, which are also called for existing objects.
+	// OnClaim registers a handler, which is also called for the existing claims.
 	OnClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
+	// OnPV does the same for PersistentVolumes.
 	OnPV(cluster.Handler[*corev1.PersistentVolume]) (synced func() bool, err error)
-	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume; none if they are not watched.
+	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume, if they are watched.
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
 }
 
-// releasedPV is a PersistentVolume for which needsNode is true, with the time when that was first seen.
+// releasedPV is a PersistentVolume that is to be deleted, which only certain nodes can do.
 type releasedPV struct {
-	pv   *corev1.PersistentVolume
+	pv *corev1.PersistentVolume
+	// seen is when the controller first saw it in that state.
 	seen time.Time
 }
 
@@ -49,34 +52,42 @@ type releasedPV struct {
 type Config struct {
 	// Cache must have synced before Run is called.
 	Cache Cache
-	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs a rate limiter of its
-	// own, so that the clean-up of many nodes does not delay provisioning.
+	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs
+	// a rate limiter of its own, so that the clean-up of many nodes does not delay provisioning.
 	Client kubernetes.Interface
 	// Recorder writes events on claims and PersistentVolumes.
 	Recorder record.EventRecorder
-	// Driver is the name of the driver, and InTree that of the in-tree plugin that it replaces; empty: none.
-	Driver, InTree string
-	// Interval is the pause between two rounds. A round without candidates sends no request. Default: 30 s.
+	// Driver is the name of the CSI driver.
+	Driver string
+	// InTree is the name of the in-tree plugin that the driver replaces, if there is one.
+	InTree string
+	// Interval is the pause between two rounds of checks, and defaults to 30 seconds. A round sends
+	// no request if there is nothing to check.
 	Interval time.Duration
-	// ClaimGrace is how long the selected node of a claim must have been without the driver, or gone, before it is removed
-	// from the claim. Default: one minute.
+	// ClaimGrace is how long the selected node of a claim must have been gone, or without the
+	// driver, before it is removed from the claim. It defaults to one minute.
 	ClaimGrace time.Duration
-	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted. Default: five minutes.
+	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted.
+	// It defaults to five minutes.
 	VolumeGrace time.Duration
-	// DeleteDelay is provisioning.Settings.DeleteDelay. A PersistentVolume is left alone while it waits for its delay; its
-	// StorageClass counts if Cache has the method Class of *cluster.Informers. Default: none.
+	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay
+	// is over. The delay of its StorageClass applies only if Cache has the Class method of
+	// *cluster.Informers.
 	DeleteDelay time.Duration
 }
 
-// Controller cleans up after nodes. Use New to create one.
+// Controller cleans up the PVCs and PVs that wait for a lost node. Use New to create one.
 type Controller struct {
-	cfg        Config
-	names      names
-	registered bool // the handlers, at the first Run
+	cfg   Config
+	names names
+	// registered reports that the first Run has registered the event handlers.
+	registered bool
 
-	mu     sync.Mutex
-	claims map[types.UID]*corev1.PersistentVolumeClaim // with a selected node; guarded by mu
-	pvs    map[types.UID]releasedPV                    // guarded by mu
+	// mu guards claims and pvs.
+	mu sync.Mutex
+	// claims are the driver's unbound claims that have a selected node.
+	claims map[types.UID]*corev1.PersistentVolumeClaim
+	pvs    map[types.UID]releasedPV
 
 	histories histories
 }
@@ -89,12 +100,15 @@ func New(cfg Config) (*Controller, error) {
 	if d := min(cfg.Interval, cfg.ClaimGrace, cfg.VolumeGrace); d < 0 {
 		return nil, fmt.Errorf("nodecleanup: the duration %s is below zero", d)
 	}
+
 	cfg.Interval = cmp.Or(cfg.Interval, defaultInterval)
 	cfg.ClaimGrace = cmp.Or(cfg.ClaimGrace, defaultClaimGrace)
 	cfg.VolumeGrace = cmp.Or(cfg.VolumeGrace, defaultVolumeGrace)
 	return &Controller{
-		cfg: cfg, names: names{driver: cfg.Driver, inTree: cfg.InTree},
-		claims: map[types.UID]*corev1.PersistentVolumeClaim{}, pvs: map[types.UID]releasedPV{},
+		cfg:    cfg,
+		names:  names{driver: cfg.Driver, inTree: cfg.InTree},
+		claims: map[types.UID]*corev1.PersistentVolumeClaim{},
+		pvs:    map[types.UID]releasedPV{},
 	}, nil
 }
 
@@ -109,40 +123,42 @@ func (c *Controller) registerHandlers() error {
 	return errors.Join(errClaim, errPV)
 }
 
-func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
+func (c *Controller) onClaim(old, current *corev1.PersistentVolumeClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if old != nil {
 		delete(c.claims, old.UID)
 	}
-	if now != nil && selectedNode(now, c.names) != "" {
-		c.claims[now.UID] = now
+	if current != nil && selectedNode(current, c.names) != "" {
+		c.claims[current.UID] = current
 	}
 }
 
-func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
+func (c *Controller) onPV(old, current *corev1.PersistentVolume) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := time.Now()
 	if old != nil {
-		if known, ok := c.pvs[old.UID]; ok && now != nil && now.UID == old.UID {
+		if known, ok := c.pvs[old.UID]; ok && current != nil && current.UID == old.UID {
 			seen = known.seen
 		}
 		delete(c.pvs, old.UID)
 	}
-	if now != nil && needsNode(now, c.names) {
-		c.pvs[now.UID] = releasedPV{now, seen}
+	if current != nil && needsNode(current, c.names) {
+		c.pvs[current.UID] = releasedPV{current, seen}
 	}
 }
 
-// Run cleans up until stop ends; an object whose clean-up has begun is then finished with work. Only one instance may
-// run for all nodes. It may be called again after it has returned, and then starts from the beginning.
+// Run cleans up until stop ends. The cleanup of the current object may continue until work ends.
+// Only one instance may run for all nodes. Run may be called again after it has returned, and then
+// starts from the beginning.
 func (c *Controller) Run(stop, work context.Context) error {
 	if err := c.registerHandlers(); err != nil {
 		return fmt.Errorf("nodecleanup: %w", err)
 	}
 	klog.FromContext(stop).Info("Cleaning up after nodes", "driver", c.cfg.Driver)
 	c.histories = histories{}
+
 	ticker := time.NewTicker(c.cfg.Interval)
 	defer ticker.Stop()
 	for {

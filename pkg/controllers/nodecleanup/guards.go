@@ -17,6 +17,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
+// Before the PersistentVolume of a lost node is removed, it must pass the checks of package guard
+// that apply to this cleanup, such as the delete delay and the absence of VolumeAttachments.
+
 // classCache is a Cache that has StorageClasses.
 type classCache interface {
 	Cache
@@ -28,43 +31,46 @@ type claimCache interface {
 	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
 }
 
-// These are found by type assertions, which would fail in silence.
+// judge finds these methods by type assertions, which would fail silently if a signature changed.
 var (
 	_ classCache = (*cluster.Informers)(nil)
 	_ claimCache = (*cluster.Informers)(nil)
 )
 
-// judge asks the guards of a deletion whether the PersistentVolume may be removed. claim is the one with the name in
-// its claimRef; nil if there is none, or if it was not read.
-func (c *Controller) judge(r releasedPV, claim *corev1.PersistentVolumeClaim) guard.Verdict {
-	v := provisioning.Volume{Name: r.pv.Name, PV: r.pv, Claim: guard.ClaimOf(r.pv)}
+// judge asks the guards whether the PersistentVolume may be removed. claim is the PVC that its
+// claimRef names, and is nil if that doesn't exist or wasn't read.
+func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeClaim) guard.Verdict {
+	volume := provisioning.Volume{Name: released.pv.Name, PV: released.pv, Claim: guard.ClaimOf(released.pv)}
 	if classes, ok := c.cfg.Cache.(classCache); ok {
-		v.Class = classes.Class(storagehelpers.GetPersistentVolumeClass(r.pv))
+		volume.Class = classes.Class(storagehelpers.GetPersistentVolumeClass(released.pv))
 	}
+
 	objects := guard.Objects{
 		Settings:      provisioning.Settings{Driver: c.cfg.Driver, InTree: c.cfg.InTree, DeleteDelay: c.cfg.DeleteDelay},
 		Claim:         func(_, _ string) *corev1.PersistentVolumeClaim { return claim },
 		Asking:        func(string) []*corev1.PersistentVolumeClaim { return nil },
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
 		Complete: func(f *guard.Facts) {
-			f.Delay = f.Settings.DeletionDelay(r.pv, v.Class, r.seen)
-			f.Postponement = serverclock.Of(c.cfg.Client).Postponement(r.pv, r.seen, f.Now)
+			f.Delay = f.Settings.DeletionDelay(released.pv, volume.Class, released.seen)
+			f.Postponement = serverclock.Of(c.cfg.Client).Postponement(released.pv, released.seen, f.Now)
 		},
 	}
 	if claims, ok := c.cfg.Cache.(claimCache); ok {
 		objects.Asking = claims.ClaimsAskingFor
 	}
-	return objects.JudgeCleanup(v, time.Now())
+	return objects.JudgeCleanup(volume, time.Now())
 }
 
-// isCandidate reports whether the nodes of the PersistentVolume are worth reading, according to the caches.
-func (c *Controller) isCandidate(r releasedPV) bool {
-	verdict := c.judge(r, nil)
-	// The attachments of a lost node go by themselves, so the grace period runs meanwhile.
+// isCandidate reports whether the caches suggest that the PersistentVolume could be removed, so
+// that it is worth asking the API server for its nodes.
+func (c *Controller) isCandidate(released releasedPV) bool {
+	verdict := c.judge(released, nil)
+	// The attachments of a lost node disappear without our help, so the grace period runs meanwhile.
 	return verdict.Action == guard.Delete || verdict.Attachment != nil
 }
 
-// mayRemove reports whether no guard holds a PersistentVolume that was just read. It reads its claim too.
+// mayRemove reads the claim of a PersistentVolume that has itself just been read, and reports
+// whether the guards permit the removal.
 func (c *Controller) mayRemove(ctx context.Context, live releasedPV) (bool, error) {
 	name := guard.ClaimOf(live.pv)
 	claim, err := c.cfg.Client.CoreV1().PersistentVolumeClaims(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})

@@ -8,31 +8,37 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// candidate is an object that may have to be cleaned up.
+// candidate is a PVC or PV that has to be cleaned up if its node stays lost for a grace period.
 type candidate struct {
-	uid  types.UID
-	node string // the selected node of a claim; empty for a PersistentVolume
+	uid types.UID
+	// node is the selected node of a claim. It is empty for a PersistentVolume.
+	node string
 }
 
 const (
-	// maxFailed is the number of successive failed reads that the grace period of a candidate survives. One more restarts it.
+	// maxFailed is how many reads of a node may fail in a row before the grace period starts over.
 	maxFailed = 3
-	// maxPause is the longest pause between two reads of a node that serves, in rounds.
+	// maxPause is the longest pause, in rounds, between two reads of a node that is healthy.
 	maxPause = 10
 )
 
-// history is what earlier rounds have found about the node of one candidate.
+// history is what the earlier rounds of checks have found out about the node of one candidate.
 type history struct {
-	state  nodeState
-	since  time.Time // when the node entered the state; zero while it serves
-	failed int       // number of failed reads since the last successful one
-	served int       // number of reads in a row that found the node serving
-	next   time.Time // earliest time of the next read
-	seen   bool      // the candidate exists in this round
+	state nodeState
+	// since is when the node was first found in that state. It is zero while the state is serving.
+	since time.Time
+	// failed counts the failed reads since the last successful one.
+	failed int
+	// served counts the consecutive reads that found the node serving.
+	served int
+	// next is the earliest time of the next read.
+	next time.Time
+	// seen reports that the current round has come across the candidate.
+	seen bool
 }
 
-// record stores the result of a read. It returns how long the node has been in a state other than serving: 0 at first, if it serves, and
-// if the read failed.
+// record stores the result of a read, and returns for how long the node has been gone or without the
+// driver. It returns zero if the node is serving, its state has just changed, or the read failed.
 func (h *history) record(state nodeState, err error, now time.Time, interval time.Duration) time.Duration {
 	switch {
 	case err != nil:
@@ -53,6 +59,7 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 	case state != h.state:
 		h.since = now
 	}
+
 	h.state = state
 	h.failed = 0
 	h.served = 0
@@ -60,10 +67,12 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 	return now.Sub(h.since)
 }
 
-// histories has the candidates of the last round. A claim that gets another selected node is a new candidate.
+// histories has the candidates of the last round. A claim that gets another selected node is a new
+// candidate.
 type histories map[candidate]*history
 
-// due returns the history of a candidate whose node must be read in this round; nil if the candidate is new or its pause has not ended.
+// due returns the history of a candidate whose node must be read in this round. It returns nil if
+// the candidate is new or its pause has not ended.
 func (all histories) due(c candidate, now time.Time) *history {
 	h, known := all[c]
 	if !known {

@@ -12,12 +12,13 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// nodeReader reads the state of nodes from the API server. It sends each request once and caches the result, also an error. There is no
-// watch, because few nodes are ever read.
+// nodeReader asks the API server whether nodes exist and run the driver. It sends each request once
+// and remembers the result, even an error. There is no watch, because few nodes are ever read.
 type nodeReader struct {
-	client  kubernetes.Interface
-	driver  string
-	results map[any]nodeResult // by name of a node or nodeQuery
+	client kubernetes.Interface
+	driver string
+	// results is keyed by the name of a node or by a nodeQuery.
+	results map[any]nodeResult
 }
 
 type nodeResult struct {
@@ -34,7 +35,7 @@ func (r *nodeReader) node(ctx context.Context, name string) (nodeState, error) {
 	return r.once(name, func() (nodeState, error) { return r.get(ctx, name) })
 }
 
-// any returns serving if a node matches one of the queries, else gone.
+// any returns serving if a Node matches one of the queries, with or without the driver, or else gone.
 func (r *nodeReader) any(ctx context.Context, queries []nodeQuery) (nodeState, error) {
 	for _, q := range queries {
 		if state, err := r.once(q, func() (nodeState, error) { return r.list(ctx, q) }); err != nil || state != gone {
@@ -54,10 +55,12 @@ func (r *nodeReader) once(key any, read func() (nodeState, error)) (nodeState, e
 	return known.state, known.err
 }
 
+// get reads the Node and its CSINode. With an error it returns serving, which causes no cleanup.
 func (r *nodeReader) get(ctx context.Context, node string) (nodeState, error) {
 	if len(content.IsPathSegmentName(node)) > 0 {
-		return gone, nil // no object can have this name, and the client refuses it
+		return gone, nil // No object can have this name, and the client would refuse it.
 	}
+
 	_, err := r.client.CoreV1().Nodes().Get(ctx, node, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -65,6 +68,7 @@ func (r *nodeReader) get(ctx context.Context, node string) (nodeState, error) {
 	case err != nil:
 		return serving, fmt.Errorf("read node %q: %w", node, err)
 	}
+
 	csiNode, err := r.client.StorageV1().CSINodes().Get(ctx, node, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -72,7 +76,7 @@ func (r *nodeReader) get(ctx context.Context, node string) (nodeState, error) {
 	case err != nil:
 		return serving, fmt.Errorf("read CSINode %q: %w", node, err)
 	}
-	if slices.ContainsFunc(csiNode.Spec.Drivers, func(entry storagev1.CSINodeDriver) bool { return entry.Name == r.driver }) {
+	if slices.ContainsFunc(csiNode.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == r.driver }) {
 		return serving, nil
 	}
 	return driverless, nil

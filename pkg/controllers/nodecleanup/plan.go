@@ -15,13 +15,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// names are the names of the driver as a provisioner.
+// names are the provisioner names by which the cleanup recognizes the driver's PVCs and PVs.
 type names struct {
 	driver string
-	inTree string // the in-tree plugin that it replaces; empty: none
+	// inTree is the in-tree plugin that the driver replaces, if there is one.
+	inTree string
 }
 
-// selectedNode returns the selected node of an unbound claim of the driver, else "".
+// selectedNode returns the selected node of a claim that waits for a volume of the driver, or else "".
 func selectedNode(claim *corev1.PersistentVolumeClaim, n names) string {
 	if claim.Spec.VolumeName != "" || claim.DeletionTimestamp != nil || !volume.OwnedClaim(claim, n.driver, n.inTree) {
 		return ""
@@ -33,7 +34,8 @@ func selectedNode(claim *corev1.PersistentVolumeClaim, n names) string {
 type nodeState int
 
 const (
-	// serving means that the Node exists and its CSINode has the driver. It is also the state of a node that could not be read.
+	// serving means that the Node exists and its CSINode has the driver. It is also the state of a
+	// node that could not be read.
 	serving nodeState = iota
 	// driverless means that the Node exists and its CSINode does not have the driver.
 	driverless
@@ -41,7 +43,8 @@ const (
 	gone
 )
 
-// needsNode reports whether a volume of the driver is to be deleted and can be deleted only by the instances of some nodes.
+// needsNode reports whether a volume of the driver is to be deleted, and has a node affinity, so
+// that only the sidecars on certain nodes can delete it.
 func needsNode(pv *corev1.PersistentVolume, n names) bool {
 	return volume.Owned(pv, n.driver, n.inTree) && volume.ShouldDelete(pv) && len(affinityTerms(pv)) > 0
 }
@@ -54,10 +57,14 @@ func affinityTerms(pv *corev1.PersistentVolume) []corev1.NodeSelectorTerm {
 }
 
 // nodeQuery has the selectors for a list of Nodes.
-type nodeQuery struct{ labels, fields string }
+type nodeQuery struct {
+	labels string
+	fields string
+}
 
-// queriesFor returns the queries that find the nodes of a volume: one for each term of its affinity, and one for the node whose instance
-// provisioned it, which may exist without its topology labels. It returns an error if the affinity cannot be expressed as selectors.
+// queriesFor returns the queries that find the nodes of a volume. There is one for each term of its
+// affinity, and one for the node that provisioned it, which may exist without its topology labels.
+// It returns an error if the affinity cannot be expressed as selectors.
 func queriesFor(pv *corev1.PersistentVolume, driver string) ([]nodeQuery, error) {
 	var all []nodeQuery
 	for i, term := range affinityTerms(pv) {
@@ -82,10 +89,12 @@ var operators = map[corev1.NodeSelectorOperator]selection.Operator{
 	corev1.NodeSelectorOpLt:           selection.LessThan,
 }
 
+// queryFor converts one term of a node affinity to the selectors of a list request.
 func queryFor(term corev1.NodeSelectorTerm) (nodeQuery, error) {
 	if len(term.MatchExpressions)+len(term.MatchFields) == 0 {
 		return nodeQuery{}, errors.New("it is empty and matches no node")
 	}
+
 	selector := labels.NewSelector()
 	for _, e := range term.MatchExpressions {
 		operator, ok := operators[e.Operator]
@@ -98,6 +107,7 @@ func queryFor(term corev1.NodeSelectorTerm) (nodeQuery, error) {
 		}
 		selector = selector.Add(*requirement)
 	}
+
 	var named []fields.Selector
 	for _, f := range term.MatchFields {
 		if f.Key != metav1.ObjectNameField || f.Operator != corev1.NodeSelectorOpIn || len(f.Values) != 1 {

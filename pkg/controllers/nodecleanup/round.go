@@ -20,50 +20,54 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// The reasons of events.
+// These are the reasons of the events on PVCs and PVs that are cleaned up because their node is lost.
 const (
 	reasonNodeGone = "NodeGone"
 	reasonNoDriver = "NodeWithoutDriver"
 )
 
-// round is one check of all candidates.
+// round is one periodic check of all candidates, which are the PVCs and PVs that wait for a node.
 type round struct {
 	*Controller
 	now time.Time
-	// nodes is shared by all candidates. A new reader must confirm its result before each write.
+	// nodes caches its reads for all candidates. A new reader must confirm a result before each write.
 	nodes *nodeReader
 	// finalizers remembers a missing permission only for this round, so that the next one notices a grant.
 	finalizers *cluster.PVFinalizers
-	// writes is the number of objects of one kind that may still be written.
-	writes int
+	// writesLeft is how many more objects of the current kind this round may change.
+	writesLeft int
 }
 
-// round cleans up the candidates whose nodes have been gone, or without the driver, for the grace period. Candidates whose nodes cannot be
-// read are skipped.
+// round cleans up the candidates whose nodes have been gone, or without the driver, for the grace
+// period. Candidates whose nodes cannot be read are skipped.
 func (c *Controller) round(stop, work context.Context) {
 	defer c.histories.end()
 	r := &round{Controller: c, now: time.Now(), nodes: c.newNodeReader()}
 	r.finalizers = cluster.NewPVFinalizers(cluster.NewAccess(c.cfg.Client, cluster.PVResource(), metav1.NamespaceAll))
 	var failures loop.Failures
+
 	// The order is random, so that objects that cannot be written do not block the others.
-	r.writes = maxPerRound
+	r.writesLeft = maxPerRound
 	for _, claim := range snapshot(c, c.claims) {
 		if stop.Err() == nil {
 			failures.Add(loop.Guard(work, component, func() error { return r.claim(work, claim) }))
 		}
 	}
-	r.writes = maxPerRound
+
+	r.writesLeft = maxPerRound
 	for _, pv := range snapshot(c, c.pvs) {
 		if stop.Err() == nil && c.isCandidate(pv) {
 			failures.Add(loop.Guard(work, component, func() error { return r.pv(work, pv) }))
 		}
 	}
+
 	if err := failures.Err(); err != nil {
 		advice := "none: the next round tries again"
 		if apierrors.IsForbidden(err) {
 			advice = "grant the service account the verbs get and list on nodes, and get on csinodes.storage.k8s.io"
 		}
-		klog.FromContext(work).Error(err, "Cannot read the nodes of some PVCs or volumes, which are not cleaned up", "advice", advice)
+		klog.FromContext(work).Error(err, "Cannot read the nodes of some PVCs or volumes, which are not cleaned up",
+			"advice", advice)
 	}
 }
 
@@ -74,18 +78,21 @@ func snapshot[T any](c *Controller, objects map[types.UID]T) []T {
 	return slices.Collect(maps.Values(objects))
 }
 
-// confirmed returns the state of a candidate's node if it has lasted for the grace period and a second read confirms it. It returns serving
-// if there is nothing to do now. The error says that nodes cannot be read.
-func (r *round) confirmed(key candidate, grace time.Duration, read func(*nodeReader) (nodeState, error)) (nodeState, error) {
+// confirmed returns the state of a candidate's node, if that state has lasted for the grace period
+// and a second read confirms it. It returns serving if there is nothing to do now.
+func (r *round) confirmed(
+	key candidate, grace time.Duration, read func(*nodeReader) (nodeState, error),
+) (nodeState, error) {
 	h := r.histories.due(key, r.now)
 	if h == nil {
 		return serving, nil
 	}
 	state, err := read(r.nodes)
-	if h.record(state, err, r.now, r.cfg.Interval) < grace || r.writes == 0 {
+	if h.record(state, err, r.now, r.cfg.Interval) < grace || r.writesLeft == 0 {
 		return serving, err
 	}
-	r.writes--
+
+	r.writesLeft--
 	again, err := read(r.newNodeReader())
 	if err != nil || again != state {
 		h.record(again, err, r.now, r.cfg.Interval)
@@ -94,21 +101,27 @@ func (r *round) confirmed(key candidate, grace time.Duration, read func(*nodeRea
 	return state, nil
 }
 
-// claim checks one claim. The error says that nodes cannot be read.
+// claim removes the selected node from a claim if that node is lost. It returns the errors of
+// reading nodes, and logs all others.
 func (r *round) claim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	node := selectedNode(claim, r.names)
-	state, err := r.confirmed(candidate{uid: claim.UID, node: node}, r.cfg.ClaimGrace, func(nodes *nodeReader) (nodeState, error) { return nodes.node(ctx, node) })
+	state, err := r.confirmed(candidate{uid: claim.UID, node: node}, r.cfg.ClaimGrace,
+		func(nodes *nodeReader) (nodeState, error) { return nodes.node(ctx, node) })
 	if err != nil || state == serving {
 		return err
 	}
 	if err := r.removeSelectedNode(ctx, claim, node, state); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the PVC, trying again", "PVC", klog.KObj(claim), "node", node)
+		klog.FromContext(ctx).Error(err, "Cannot remove the selected node from the PVC, trying again",
+			"PVC", klog.KObj(claim), "node", node)
 	}
 	return nil
 }
 
-// removeSelectedNode removes the selected node from the claim, unless the claim has changed, and records an event.
-func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.PersistentVolumeClaim, node string, state nodeState) error {
+// removeSelectedNode removes the selected node from the claim, unless the claim has changed, and
+// records an event.
+func (c *Controller) removeSelectedNode(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string, state nodeState,
+) error {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	changed := false
 	_, err := cluster.UpdateClaim(ctx, c.cfg.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
@@ -121,10 +134,12 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 	if err != nil && !gone {
 		return err
 	}
-	c.onClaim(claim, nil) // the watch will show the new version
+
+	c.onClaim(claim, nil) // Drop the outdated version. The watch will deliver the new one.
 	if gone || !changed {
 		return nil
 	}
+
 	klog.FromContext(ctx).V(2).Info("Removed the selected node from the PVC", "PVC", klog.KObj(claim), "node", node)
 	reason := reasonNodeGone
 	why := "is gone"
@@ -132,11 +147,13 @@ func (c *Controller) removeSelectedNode(ctx context.Context, claim *corev1.Persi
 		reason = reasonNoDriver
 		why = "does not run driver " + c.cfg.Driver
 	}
-	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason, "Node %q, selected for this PVC, %s: asking for another node", node, why)
+	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason,
+		"Node %q, selected for this PVC, %s: asking for another node", node, why)
 	return nil
 }
 
-// pv checks one PersistentVolume. The error says that nodes cannot be read.
+// pv removes a PersistentVolume if all its nodes are gone. It returns the errors of reading nodes,
+// and logs all others.
 func (r *round) pv(ctx context.Context, found releasedPV) error {
 	pv := found.pv
 	ctx = pvlog.NewContext(ctx, pv, handleOf(pv))
@@ -146,7 +163,8 @@ func (r *round) pv(ctx context.Context, found releasedPV) error {
 		klog.FromContext(ctx).V(4).Info("Cannot find the nodes of the volume", "reason", err.Error())
 		return nil
 	}
-	state, err := r.confirmed(candidate{uid: pv.UID}, r.cfg.VolumeGrace, func(nodes *nodeReader) (nodeState, error) { return nodes.any(ctx, queries) })
+	state, err := r.confirmed(candidate{uid: pv.UID}, r.cfg.VolumeGrace,
+		func(nodes *nodeReader) (nodeState, error) { return nodes.any(ctx, queries) })
 	if err != nil || state == serving {
 		return err
 	}
@@ -171,23 +189,30 @@ func (r *round) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen 
 	if allowed, err := r.mayRemove(ctx, releasedPV{live, seen}); !allowed {
 		return err
 	}
+
 	if live.DeletionTimestamp == nil {
-		// The precondition fails if the object was changed meanwhile, such as its reclaim policy.
-		err := volumes.Delete(ctx, pv.Name, metav1.DeleteOptions{Preconditions: &metav1.Preconditions{UID: &live.UID, ResourceVersion: &live.ResourceVersion}})
+		// The precondition fails if the PV has changed meanwhile, for example in its reclaim policy.
+		err := volumes.Delete(ctx, pv.Name, metav1.DeleteOptions{
+			Preconditions: &metav1.Preconditions{UID: &live.UID, ResourceVersion: &live.ResourceVersion},
+		})
 		if err != nil && !apierrors.IsNotFound(err) {
 			return fmt.Errorf("delete PersistentVolume: %w", err)
 		}
 	}
+
 	r.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
-		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted", r.cfg.Driver, handleOf(pv))
-	if err := r.finalizers.Write(ctx, r.cfg.Client, cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true}); err != nil {
+		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted",
+		r.cfg.Driver, handleOf(pv))
+	if err := r.finalizers.Write(ctx, r.cfg.Client,
+		cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true},
+	); err != nil {
 		return err
 	}
 	klog.FromContext(ctx).Info("Removed the PersistentVolume of nodes that are gone")
 	return nil
 }
 
-// handleOf returns the volume's handle, "" for a volume of the in-tree plugin.
+// handleOf returns the volume's handle, or "" for a volume of the in-tree plugin.
 func handleOf(pv *corev1.PersistentVolume) string {
 	if pv.Spec.CSI == nil {
 		return ""

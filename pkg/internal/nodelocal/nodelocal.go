@@ -16,8 +16,9 @@ func IsSegmentOf(segment map[string]string, node string) bool {
 	return node != "" && slices.Contains(slices.Collect(maps.Values(segment)), node)
 }
 
-// ProvisionedOn returns the node whose instance provisioned the volume, "" if it was not provisioned in node deployment. The identity of a
-// provisioner is <milliseconds>-<number>-<driver>, followed by -<node> in node deployment.
+// ProvisionedOn returns the node whose sidecar provisioned the volume, or "" if it was provisioned
+// without --node-deployment. It parses the provisioner's identity in the volume attributes, which
+// is <milliseconds>-<number>-<driver>, followed by -<node> with that flag.
 func ProvisionedOn(pv *corev1.PersistentVolume, driver string) string {
 	if pv.Spec.CSI == nil {
 		return ""

@@ -15,19 +15,22 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// minMisses is the number of sweeps in a row that must miss a node before its objects are deleted: it may come back.
+// minMisses is how many sweeps in a row must find a Node missing before the objects that its
+// sidecar left behind are deleted. One is not enough, because the Node may come back.
 const minMisses = 2
 
 // Object is an object that belongs to a node.
 type Object struct {
-	// Node is the NodeLabel of its node.
+	// Node is what Sweeper.NodeLabel returns for the object's node.
 	Node string
-	// Key is what misses are counted for. Objects with the same key are deleted in the same sweep.
-	Key    string
+	// Key identifies the counter of misses. Objects with the same key are deleted in the same sweep.
+	Key string
+	// Delete deletes the object from the API server.
 	Delete func(context.Context) error
 }
 
-// Sweeper sweeps one kind of objects. All exported fields are required. It is not safe for concurrent use.
+// Sweeper periodically deletes the objects of one kind whose Node no longer exists. All exported
+// fields are required. It is not safe for concurrent use.
 type Sweeper struct {
 	// Kind names the objects in the log, in the plural.
 	Kind string
@@ -40,11 +43,12 @@ type Sweeper struct {
 	// NodeLabel returns the label value by which objects refer to the node with that name.
 	NodeLabel func(name string) string
 
-	misses map[string]int // by Object.Key
+	// misses counts, for each Object.Key, the consecutive sweeps that didn't find the node.
+	misses map[string]int
 }
 
-// Run calls sweep, which lists the objects and passes them to Sweep, until stop ends. It does not count the misses of
-// an earlier Run, since the nodes may have been back meanwhile.
+// Run calls sweep, which lists the objects and passes them to Sweep, until stop ends. It does not
+// count the misses of an earlier Run, since the nodes may have been back meanwhile.
 func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.Context) error) {
 	s.Reset()
 	failed := "Cannot delete the " + s.Kind + " of nodes that no longer exist, trying again"
@@ -59,13 +63,14 @@ func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.
 // Reset forgets all misses.
 func (s *Sweeper) Reset() { s.misses = nil }
 
-// Sweep deletes the objects whose node enough sweeps have missed, and none if the nodes cannot be listed. A deletion
-// that has begun when stop ends finishes with work.
+// Sweep deletes the objects whose node has been missing in minMisses sweeps, and deletes none if the
+// nodes cannot be listed. After stop has ended, a deletion in progress may continue until work ends.
 func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
 	exists, err := s.listNodes(stop)
 	if err != nil {
 		return fmt.Errorf("list nodes: %w", err)
 	}
+
 	misses := map[string]int{}
 	var failures loop.Failures
 	for _, object := range objects {
@@ -74,7 +79,7 @@ func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
 		}
 		misses[object.Key] = s.misses[object.Key] + 1
 		if misses[object.Key] >= minMisses && stop.Err() == nil {
-			// Without a guard of its own, an object that panics would end each sweep at the same place.
+			// A panic is recovered for each object, or it would end every sweep at the same place.
 			failures.Add(loop.Guard(work, s.Component, func() error { return object.Delete(work) }))
 		}
 	}
@@ -89,9 +94,11 @@ func (s *Sweeper) listNodes(ctx context.Context) (map[string]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(nodes.Items) == 0 { // more likely a fault than a cluster without nodes, and all objects would be deleted
+	// A fault is more likely than a cluster without nodes, and all objects would be deleted.
+	if len(nodes.Items) == 0 {
 		return nil, errors.New("the list is empty")
 	}
+
 	exists := make(map[string]bool, len(nodes.Items))
 	for i := range nodes.Items {
 		exists[s.NodeLabel(nodes.Items[i].Name)] = true
