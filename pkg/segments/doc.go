@@ -1,4 +1,5 @@
-// Package segments holds the topology segments of a driver: live from Nodes and CSINodes, or fixed to the topology of one node. It
-// computes accessibility requirements from them. Of each node it keeps only the topology labels, and it never changes the objects
-// that it is given.
+// Package segments keeps track of the topology segments of a CSI driver, such as its zones, and
+// computes the accessibility requirements of CreateVolume from them. The segments come from a watch
+// of Nodes and CSINodes or, with --node-deployment, from the topology of one node. The package
+// keeps only the labels that it needs of each node, and never changes the objects that it is given.
 package segments

@@ -29,27 +29,34 @@ type Config struct {
 	Metadata metadata.Interface
 }
 
-// Index holds the topology segments of a driver's nodes. Its methods may be called concurrently, also before Run.
+// Index holds the topology segments of a driver's nodes. A node's segment consists of its labels
+// for the topology keys in its CSINode. The methods may be called concurrently, even before Run.
 type Index struct {
 	cfg Config
-	// newKeys is signalled when the driver has registered a key whose labels are not watched.
-	newKeys    chan struct{}
-	reads      singleflight.Group // of Live, by node
+	// newKeys signals that labels are needed that the watch of Nodes doesn't keep yet.
+	newKeys chan struct{}
+	// reads merges concurrent calls of Live for the same node.
+	reads      singleflight.Group
 	expansions topology.Expansions
 
-	// mu guards the fields below. It is held while handlers are called, but not during requests to the API server.
+	// mu guards the fields below. It is held while handlers are called, but not during requests to
+	// the API server.
 	mu             sync.Mutex
 	handlers       []func(added, removed []topology.Segment)
 	table          *table
 	csiNodesSynced bool
 	// synced is set when the initial lists are complete and the handlers have been called for them.
 	synced bool
-	// watched are the driver's keys that the current watch of Nodes keeps the labels of, and wanted further keys that
-	// requests need. read are the keys of the last complete list; nil before the first. These maps are never changed.
-	watched, wanted, read map[string]bool
+	// watched has the driver's keys whose labels the current watch of Nodes keeps. This map and the
+	// next two are replaced, never modified.
+	watched map[string]bool
+	// wanted has further label keys that requests have needed.
+	wanted map[string]bool
+	// read has the keys of the last complete list of Nodes. It is nil before the first.
+	read map[string]bool
 	// listed is closed and replaced after each complete list of Nodes.
 	listed chan struct{}
-	// own is the node of NewFixed; nil in any other index.
+	// own is the only node of an index from NewFixed, and is nil in any other index.
 	own *ownNode
 	// failed maps a resource to the error of its last request, if that failed.
 	failed map[string]error
@@ -65,30 +72,34 @@ func New(cfg Config) (*Index, error) {
 
 func newIndex(cfg Config) *Index {
 	return &Index{
-		cfg: cfg, newKeys: make(chan struct{}, 1), listed: make(chan struct{}), table: newTable(), failed: map[string]error{},
+		cfg:     cfg,
+		newKeys: make(chan struct{}, 1),
+		listed:  make(chan struct{}),
+		table:   newTable(),
+		failed:  map[string]error{},
 	}
 }
 
-// HasSynced reports whether the initial lists are complete and all handlers have been called for them. It never becomes
-// false again.
+// HasSynced reports whether the initial lists are complete and all handlers have been called for
+// them. It never becomes false again.
 func (x *Index) HasSynced() bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.synced
 }
 
-// Segments returns the segments that at least one node has, sorted, in a new slice. A driver without topology keys has
-// the segment without pairs.
+// Segments returns the segments that at least one node has, sorted, in a new slice. A driver
+// without topology keys has the empty segment.
 func (x *Index) Segments() []topology.Segment {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.table.list()
 }
 
-// AddHandler registers a function that is called for each change of Segments, one call at a time. Both lists are
-// sorted, and at least one of them is not empty. The first call has all segments as added: if HasSynced is true it
-// happens before AddHandler returns, else before HasSynced becomes true. The function must not block or call the index.
-// A call that panics is not repeated.
+// AddHandler registers a function that is called for each change of Segments, one call at a time.
+// Both lists are sorted, and at least one is not empty. The first call lists all segments as added.
+// It happens before AddHandler returns if HasSynced is true, and otherwise before HasSynced becomes
+// true. The function must not block or call the index. A call that panics is not repeated.
 func (x *Index) AddHandler(changed func(added, removed []topology.Segment)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -98,16 +109,18 @@ func (x *Index) AddHandler(changed func(added, removed []topology.Segment)) {
 	}
 }
 
-// guard calls f for one object or handler. A panic does not affect the others.
+// guard calls f and recovers from a panic, so that one object or handler doesn't affect the others.
 func guard(f func()) {
 	loop.GuardFunc(context.Background(), component, f) //nolint:forbidigo // a reflector's store has no context
 }
 
-// change calls f, which changes the table. Once the initial lists are complete it calls the handlers with the changes.
+// change locks the index and calls f, which changes the table. Once the initial lists are complete,
+// it passes the added and removed segments to the handlers.
 func (x *Index) change(f func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	f()
+
 	registered := x.table.registeredKeys()
 	if x.csiNodesSynced && !hasAll(x.watched, registered) {
 		x.listAgain()
@@ -115,6 +128,7 @@ func (x *Index) change(f func()) {
 	if complete := x.csiNodesSynced && hasAll(x.read, registered); !complete && !x.synced {
 		return
 	}
+
 	added, removed := x.table.takeChanges()
 	for _, changed := range x.handlers {
 		if len(added)+len(removed) > 0 {
@@ -124,7 +138,7 @@ func (x *Index) change(f func()) {
 	x.synced = true
 }
 
-// listAgain makes the watch of Nodes start over with all keys. mu is held.
+// listAgain makes the watch of Nodes start over with all keys. The caller must hold mu.
 func (x *Index) listAgain() {
 	select {
 	case x.newKeys <- struct{}{}:
@@ -142,14 +156,14 @@ func withKeys(set map[string]bool, keys []string) map[string]bool {
 	return all
 }
 
-// hasAll reports whether labels, which is nil before the first list, has all keys.
+// hasAll reports whether labels has all the keys. It is false for nil, which means no list was read.
 func hasAll(labels map[string]bool, keys []string) bool {
 	return labels != nil && !slices.ContainsFunc(keys, func(key string) bool { return !labels[key] })
 }
 
-// NewFixed returns an index for node deployment, which has only the node whose driver reports local as its topology;
-// nil: the segment without pairs. It has synced, its segment never changes, and it must not be run. For any other node Require returns
-// topology.ErrNodeGone.
+// NewFixed returns an index for --node-deployment. It has only one node, whose driver reports the
+// topology local, which may be nil. The index has already synced, its segment never changes, and it
+// must not be run. For any other node, Require returns topology.ErrNodeGone.
 func NewFixed(node string, local *csi.Topology) *Index {
 	x := newIndex(Config{})
 	segment := topology.SegmentOf(local.GetSegments())

@@ -16,35 +16,38 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// The index keeps only the labels that are topology keys of the driver. This file adds those that allowedTopologies or
-// the node affinity of a source name.
+// To save memory, the index keeps only those labels of Nodes that are topology keys of the driver.
+// This file reads further ones on demand, when the allowedTopologies of a StorageClass or the node
+// affinity of a clone's source name them.
 
 const (
 	// labelsTimeout bounds the wait of one request for labels.
 	labelsTimeout = 10 * time.Second
-	// ownLabelsMaxAge is how long an index of NewFixed uses the labels of its Node.
+	// ownLabelsMaxAge is how long the labels of an ownNode are used before they are read again.
 	ownLabelsMaxAge = 30 * time.Second
 )
 
-// ownNode is the only node of an index in node deployment. Its Node is not watched, and read only for other labels than
-// those of segment.
+// ownNode is the only node of an index with --node-deployment. Its Node isn't watched, and is read
+// only if labels are needed that segment lacks.
 type ownNode struct {
 	name    string
 	segment topology.Segment
-	client  metadata.Interface // nil: there are no other labels
+	// client reads the Node. If it is nil, only the labels in segment are known.
+	client metadata.Interface
 
-	mu     sync.Mutex // held during the request, which concurrent claims share
+	// mu guards readAt. It is held during the request, so that concurrent claims share one.
+	mu     sync.Mutex
 	readAt time.Time
 }
 
-// ReadLabelsWith lets an index of NewFixed get its Node, if a request needs other labels than the driver's topology. It
-// must be called before the index is used, and returns it.
+// ReadLabelsWith lets an index from NewFixed read its Node when a request needs labels beyond the
+// driver's topology. It must be called before the index is used, and returns the index.
 func (x *Index) ReadLabelsWith(client metadata.Interface) *Index {
 	x.own.client = client
 	return x
 }
 
-// Reaches reports whether the node can reach a volume with that affinity. After an error that is not known.
+// Reaches reports whether the node can reach a volume with that affinity. An error means unknown.
 func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error) {
 	m, err := x.labeledMember(ctx, node, topology.AffinityKeys(affinity))
 	if err == nil && !m.NodeExists {
@@ -53,7 +56,7 @@ func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.Volum
 	return err == nil && m.Reaches(node, affinity), err
 }
 
-// labeledMember is member with the labels that have these keys.
+// labeledMember returns what is known about a node, including its labels with these keys.
 func (x *Index) labeledMember(ctx context.Context, node string, keys []string) (topology.Member, error) {
 	if err := x.needLabels(ctx, keys); err != nil {
 		return topology.Member{}, err
@@ -86,6 +89,7 @@ func (x *Index) awaitLabels(ctx context.Context, keys []string) error {
 			x.listAgain()
 		}
 		x.mu.Unlock()
+
 		if complete {
 			return nil
 		}
@@ -113,17 +117,20 @@ func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
 		return err
 	}
 	own.readAt = time.Now()
+
 	labels := own.segment.Map()
 	for key, value := range node.Labels {
 		if _, ofDriver := labels[key]; !ofDriver {
 			labels[key] = value
 		}
 	}
-	x.change(func() { x.table.setNode(own.name, true, topology.SegmentOf(labels)) }) //nolint:contextcheck // handlers have none
+	x.change(func() { //nolint:contextcheck // the handlers take no context
+		x.table.setNode(own.name, true, topology.SegmentOf(labels))
+	})
 	return nil
 }
 
-// nodeLabels returns the different sets of labels of the driver's nodes.
+// nodeLabels returns the distinct sets of labels of the driver's nodes.
 func (x *Index) nodeLabels() []topology.Segment {
 	x.mu.Lock()
 	defer x.mu.Unlock()

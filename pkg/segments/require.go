@@ -16,14 +16,18 @@ import (
 
 var errNotSynced = errors.New("the caches of Nodes and CSINodes have not synced yet")
 
-// Require returns the accessibility requirement for a request; nil: none. The result is shared between claims and must not be changed.
-// If the caches do not have the selected node, it is read from the API server. An error with topology.ErrNodeGone in its chain means
-// that the node does not exist; after any other error a later call may succeed. If ctx ends, the error is its cause.
+// Require returns the accessibility requirement of a CreateVolume request, or nil if it needs none.
+// The result is shared between claims and must not be changed. A selected node that the caches lack
+// is read from the API server.
+//
+// An error that wraps topology.ErrNodeGone means that the node does not exist. After any other
+// error, a later call may succeed. If ctx ends, the error is its cause.
 func (x *Index) Require(ctx context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
 	var selected topology.Member
 	var err error
 	if r.SelectedNode != "" {
 		selected, err = x.member(ctx, r.SelectedNode)
+		// The allowedTopologies of the class may name labels that the index doesn't keep yet.
 		if keys := r.LabelKeys(selected.Keys); err == nil && len(keys) > 0 && (len(selected.Keys) > 0 || r.Hint != nil) {
 			selected, err = x.labeledMember(ctx, r.SelectedNode, keys)
 		}
@@ -57,7 +61,8 @@ func (x *Index) require(r topology.Request, selected topology.Member) (*csi.Topo
 	return topology.Require(r, facts)
 }
 
-func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, error) {
+// facts gathers what topology.Require needs to know about the selected node and the cluster.
+func (x *Index) facts(r topology.Request, selected topology.Member) (topology.Facts, error) {
 	if r.SelectedNode == "" {
 		if !r.NeedsTerms() {
 			return topology.Facts{}, nil
@@ -66,19 +71,20 @@ func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, er
 		defer x.mu.Unlock()
 		return x.withTerms(topology.Facts{Keys: x.table.registeredKeys(), Keyless: x.table.keyless()}, x.table.allTerms)
 	}
-	if m.Keyless() && r.Hint == nil {
+	if selected.Keyless() && r.Hint == nil {
 		return topology.Facts{Keyless: true}, nil
 	}
+
 	var err error
-	facts := topology.Facts{Keys: m.Keys}
-	if facts.Node, err = m.Select(r.SelectedNode); err != nil {
-		hinted, ok := x.hinted(m, r.Hint)
+	facts := topology.Facts{Keys: selected.Keys}
+	if facts.Node, err = selected.Select(r.SelectedNode); err != nil {
+		hinted, ok := x.hinted(selected, r.Hint)
 		if !ok {
 			return topology.Facts{}, err
 		}
 		facts = hinted
-	} else if len(r.LabelKeys(m.Keys)) > 0 { // a hint was checked when it was recorded
-		if err := m.CheckAllowed(r.SelectedNode, r.AllowedTopologies); err != nil {
+	} else if len(r.LabelKeys(selected.Keys)) > 0 { // A hint was already checked when it was recorded.
+		if err := selected.CheckAllowed(r.SelectedNode, r.AllowedTopologies); err != nil {
 			return topology.Facts{}, err
 		}
 	}
@@ -86,6 +92,7 @@ func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, er
 	if !r.NeedsTerms() {
 		return facts, nil
 	}
+
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.withTerms(facts, func() *topology.Terms {
@@ -96,13 +103,15 @@ func (x *Index) facts(r topology.Request, m topology.Member) (topology.Facts, er
 	})
 }
 
-// withTerms adds the terms once the labels for facts.Keys have been read. mu is held.
+// withTerms adds the segments of the cluster to facts. It fails until the labels for facts.Keys
+// have been read. The caller must hold mu.
 func (x *Index) withTerms(facts topology.Facts, terms func() *topology.Terms) (topology.Facts, error) {
 	switch {
 	case x.read == nil || !x.csiNodesSynced:
 		return facts, errNotSynced
 	case !hasAll(x.read, facts.Keys):
-		return facts, fmt.Errorf("the labels of the nodes for the topology keys [%s] are being read", strings.Join(facts.Keys, " "))
+		return facts, fmt.Errorf("the labels of the nodes for the topology keys [%s] are being read",
+			strings.Join(facts.Keys, " "))
 	}
 	facts.Terms = terms()
 	return facts, nil
@@ -118,11 +127,12 @@ func (x *Index) member(ctx context.Context, node string) (topology.Member, error
 	switch {
 	case !synced:
 		return m, errNotSynced
-	case complete, x.cfg.Client == nil: // NewFixed has no client
+	case complete, x.cfg.Client == nil: // An index from NewFixed has no client.
 		return m, nil
 	}
-	// Many claims may wait for a node that is gone: concurrent calls share one read. Without the guard, singleflight
-	// would repeat a panic in each of them.
+
+	// Many claims may wait for a node that is gone, so concurrent calls share one read. Without the
+	// guard, singleflight would repeat a panic in each of them.
 	live, err, _ := x.reads.Do(node, func() (any, error) {
 		err := loop.Guard(ctx, component, func() (err error) {
 			m, err = x.Live(ctx, node)
@@ -136,8 +146,9 @@ func (x *Index) member(ctx context.Context, node string) (topology.Member, error
 	return live.(topology.Member), err //nolint:forcetypeassert // see above
 }
 
-// hinted returns the facts about a node that is gone from a hint. Users can write the object that the hint comes from, so only the
-// driver's topology keys count, and all keys of the CSINode must be there.
+// hinted derives the facts about a node that is gone or unusable from a hint, which is the segment
+// that an earlier request for the claim preferred. Users can write the object that the hint comes
+// from, so only the driver's topology keys count, and all keys of the CSINode must be there.
 func (x *Index) hinted(m topology.Member, hint map[string]string) (topology.Facts, bool) {
 	x.mu.Lock()
 	watched := x.watched

@@ -22,16 +22,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// liveTimeout bounds one call of Live. It includes the wait for the client's rate limiter, which is long if many nodes are gone.
+// liveTimeout limits how long it may take to read a Node and its CSINode from the API server. That
+// includes the wait for the client's rate limiter, which is long if many nodes are gone.
 const liveTimeout = 30 * time.Second
 
 // listErrorInterval is the shortest time between two log lines about a list that keeps failing.
 const listErrorInterval = 30 * time.Second
 
-// Run watches Nodes and CSINodes until ctx ends, and returns soon after; see loop.RunUntil. It must be called once.
+// Run keeps the index current by watching Nodes and CSINodes. It returns soon after ctx ends, and
+// must be called only once.
 func (x *Index) Run(ctx context.Context) {
 	logger := klog.FromContext(ctx)
-	csiNodes := cache.NewReflectorWithOptions(listerWatcher(x, "csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
+	csiNodes := cache.NewReflectorWithOptions(
+		listerWatcher(x, "csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
 		&storagev1.CSINode{}, x.csiNodeStore(), cache.ReflectorOptions{Logger: &logger, Name: "csinodes"})
 	var running sync.WaitGroup
 	running.Go(func() { loop.RunUntil(ctx, csiNodes.RunWithContext) })
@@ -39,16 +42,18 @@ func (x *Index) Run(ctx context.Context) {
 	running.Wait()
 }
 
-// watchNodes watches Nodes and keeps only the labels that are topology keys of the driver, or that a request has needed. It
-// therefore lists them again for each new key, which is rare.
+// watchNodes watches Nodes and keeps only the labels that are topology keys of the driver, or that
+// a request has needed. It therefore lists them again for each new key, which is rare.
 func (x *Index) watchNodes(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	x.waitForNewKeys(ctx)
 	for ctx.Err() == nil {
 		keys := x.watchNewKeys()
 		logger.V(2).Info("Reading the topology labels of all nodes", "keys", slices.Sorted(maps.Keys(keys)))
-		nodes := cache.NewReflectorWithOptions(listerWatcher(x, "nodes", x.cfg.Metadata.Resource(nodesResource), x.cfg.Metadata),
+		nodes := cache.NewReflectorWithOptions(
+			listerWatcher(x, "nodes", x.cfg.Metadata.Resource(nodesResource), x.cfg.Metadata),
 			&metav1.PartialObjectMetadata{}, x.nodeStore(keys), cache.ReflectorOptions{Logger: &logger, Name: "nodes"})
+
 		watching, stop := context.WithCancel(ctx)
 		var running sync.WaitGroup
 		running.Go(func() { loop.Restart(watching, component, nodes.RunWithContext) })
@@ -58,7 +63,7 @@ func (x *Index) watchNodes(ctx context.Context) {
 	}
 }
 
-// waitForNewKeys returns when the driver has registered keys that are not watched, or when ctx ends.
+// waitForNewKeys returns when labels are needed that the watch doesn't keep, or when ctx ends.
 func (x *Index) waitForNewKeys(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -66,22 +71,25 @@ func (x *Index) waitForNewKeys(ctx context.Context) {
 	}
 }
 
-// watchNewKeys adds the registered keys to watched and returns them with the wanted ones.
+// watchNewKeys adds the driver's registered keys to x.watched, and returns all the label keys that
+// the next watch must keep.
 func (x *Index) watchNewKeys() map[string]bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.watched = withKeys(x.watched, x.table.registeredKeys())
 	select {
-	case <-x.newKeys: // these keys are now watched
+	case <-x.newKeys: // The next watch covers a signal that is still pending.
 	default:
 	}
 	return withKeys(x.watched, slices.Collect(maps.Keys(x.wanted)))
 }
 
-// Live reads a node from the API server: its CSINode and, if that exists, the Node. An object that does not exist is no error.
+// Live reads a node's CSINode from the API server and, if that exists, the Node. A missing object
+// is not an error.
 func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
+
 	var m topology.Member
 	csiNode, err := x.cfg.Client.StorageV1().CSINodes().Get(ctx, node, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
@@ -94,6 +102,7 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 	m.CSINodeExists = true
 	m.Registered = entry != nil
 	m.Keys = topology.KeySet(keysOf(entry))
+
 	object, err := x.cfg.Metadata.Resource(nodesResource).Get(ctx, node, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return m, nil
@@ -101,12 +110,15 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 	if err != nil {
 		return m, fmt.Errorf("read node %q: %w", node, err)
 	}
+
 	x.mu.Lock()
 	watched := x.watched
 	wanted := x.wanted
 	x.mu.Unlock()
 	m.NodeExists = true
-	m.Labels = topology.Restrict(object.Labels, func(key string) bool { return watched[key] || wanted[key] || slices.Contains(m.Keys, key) })
+	m.Labels = topology.Restrict(object.Labels, func(key string) bool {
+		return watched[key] || wanted[key] || slices.Contains(m.Keys, key)
+	})
 	return m, nil
 }
 
@@ -118,7 +130,8 @@ type reader[L runtime.Object] interface {
 	Watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error)
 }
 
-// listerWatcher returns the reflector's source for a resource. It records errors for LastError. client is the client that reader is from.
+// listerWatcher returns the reflector's source for a resource. It records errors for LastError, and
+// waits out an outage of the API server. client is the clientset that reader comes from.
 func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L], client any) cache.ListerWatcher {
 	record := func(err error) { x.recordError(resource, err) }
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
@@ -128,7 +141,8 @@ func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L]
 			var logged time.Time
 			outage.AwaitAccess(ctx, err, reader.List, func(err error) {
 				record(err)
-				// The reflector logs the error only after this wait, which may need an administrator to end it.
+				// The reflector logs the error only after this wait, which may need an
+				// administrator to end it.
 				if time.Since(logged) >= listErrorInterval {
 					logged = time.Now()
 					klog.FromContext(ctx).Error(err, "List failed, retrying", "resource", resource)
@@ -156,7 +170,7 @@ func (x *Index) recordError(resource string, err error) {
 	}
 }
 
-// LastError returns the error of the last request for CSINodes or Nodes; nil if both succeeded or there was none.
+// LastError returns the error of the last request for CSINodes or for Nodes, or nil if neither failed.
 func (x *Index) LastError() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()

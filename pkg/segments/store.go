@@ -8,18 +8,21 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// objectStore is the store of a reflector. It updates the table and does not keep the objects. Its functions are called with the
-// index locked, except for trim. An object for which one of them panics is skipped.
+// objectStore is the store into which a client-go reflector writes Nodes or CSINodes. Instead of
+// keeping the objects, it copies their topology to the index's table. Its functions, except trim,
+// are called with the index locked. An object for which one of them panics is skipped.
 type objectStore[T metav1.Object] struct {
 	index *Index
-	// set adds or updates an object in the table, unset removes it.
-	set   func(T)
+	// set adds or updates an object in the table.
+	set func(T)
+	// unset removes an object from the table.
 	unset func(name string)
 	// exists reports whether the table has an object of this kind for the node.
 	exists func(record) bool
 	// listed is called after a complete list.
 	listed func()
-	// trim returns a copy of an object with only the fields that set reads. The reflector calls it while it streams a list.
+	// trim returns a copy of an object with only the fields that set reads. The reflector calls it
+	// while it streams a list.
 	trim func(T) any
 }
 
@@ -56,6 +59,7 @@ func (s objectStore[T]) Replace(list []any, _ string) error {
 				})
 			}
 		}
+
 		for name, node := range s.index.table.nodes {
 			if s.exists(node) && !names[name] {
 				s.unset(name)
@@ -96,7 +100,9 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 		},
 		trim: func(n *metav1.PartialObjectMetadata) any {
 			return &metav1.PartialObjectMetadata{TypeMeta: n.TypeMeta, ObjectMeta: metav1.ObjectMeta{
-				Name: n.Name, ResourceVersion: n.ResourceVersion, Labels: topology.Restrict(n.Labels, known).Map(),
+				Name:            n.Name,
+				ResourceVersion: n.ResourceVersion,
+				Labels:          topology.Restrict(n.Labels, known).Map(),
 			}}
 		},
 	}
@@ -114,7 +120,10 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 		exists: func(n record) bool { return n.csiNodeExists },
 		listed: func() { x.csiNodesSynced = true },
 		trim: func(n *storagev1.CSINode) any {
-			trimmed := &storagev1.CSINode{TypeMeta: n.TypeMeta, ObjectMeta: metav1.ObjectMeta{Name: n.Name, ResourceVersion: n.ResourceVersion}}
+			trimmed := &storagev1.CSINode{
+				TypeMeta:   n.TypeMeta,
+				ObjectMeta: metav1.ObjectMeta{Name: n.Name, ResourceVersion: n.ResourceVersion},
+			}
 			if entry := x.entry(n); entry != nil {
 				trimmed.Spec.Drivers = []storagev1.CSINodeDriver{{Name: entry.Name, TopologyKeys: entry.TopologyKeys}}
 			}
@@ -123,7 +132,7 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 	}
 }
 
-// entry returns the driver's entry; nil if the driver is not registered.
+// entry returns the driver's entry in a CSINode, or nil if the driver is not registered there.
 func (x *Index) entry(n *storagev1.CSINode) *storagev1.CSINodeDriver {
 	for i := range n.Spec.Drivers {
 		if n.Spec.Drivers[i].Name == x.cfg.Driver {

@@ -11,7 +11,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// table holds all nodes, and the segments that follow from them. It is not safe for concurrent use.
+// table holds the topology of every Node and CSINode, and the segments, such as zones, that follow
+// from them. It also caches lists of terms, which are the segments in the form that a CreateVolume
+// request needs. It is not safe for concurrent use.
 type table struct {
 	// nodes maps the names of Nodes and CSINodes to their records.
 	nodes map[string]record
@@ -21,7 +23,7 @@ type table struct {
 	segments map[topology.Segment]int
 	// changed holds the segments that were added (true) or removed (false) since takeChanges.
 	changed map[topology.Segment]bool
-	// version counts the changes of nodes.
+	// version counts the changes of nodes, so that an outdated termList can be recognized.
 	version int
 	// all has a term for each segment.
 	all termList
@@ -36,27 +38,30 @@ type admittedList struct {
 	terms   termList
 }
 
-// maxAdmitted bounds table.admitted.
+// maxAdmitted is how many lists table.admitted keeps.
 const maxAdmitted = 16
 
 // record is what is known of the Node and the CSINode of one name.
 type record struct {
-	nodeExists, csiNodeExists, registered bool
+	nodeExists    bool
+	csiNodeExists bool
+	// registered reports that the CSINode lists the driver.
+	registered bool
 	// labels are the topology labels of the Node.
 	labels topology.Segment
-	// set holds the keys that the driver registered; nil if there are none.
+	// set holds the keys that the driver registered. It is nil if there are none.
 	set *keySet
 }
 
-// keySet is a set of topology keys that the driver registered on some node.
+// keySet is a sorted set of topology keys that the driver registered on some node.
 type keySet struct {
-	keys []string // sorted
+	keys []string
 	// csiNodes is the number of CSINodes with exactly these keys.
 	csiNodes int
 	terms    termList
 }
 
-// termList is a list of terms for a version of the table.
+// termList is a cached list of terms, with the version of the table that it was computed from.
 type termList struct {
 	terms   *topology.Terms
 	version int
@@ -71,7 +76,7 @@ func newTable() *table {
 	}
 }
 
-// setNode stores a Node with its topology labels; exists is false if it was deleted.
+// setNode stores the topology labels of a Node. exists is false if the Node was deleted.
 func (t *table) setNode(name string, exists bool, labels topology.Segment) {
 	node := t.nodes[name]
 	node.nodeExists = exists
@@ -79,8 +84,8 @@ func (t *table) setNode(name string, exists bool, labels topology.Segment) {
 	t.put(name, node)
 }
 
-// setCSINode stores a CSINode; exists is false if it was deleted. keys are the topology keys of the driver, as topology.KeySet returns
-// them.
+// setCSINode stores the driver's registration in a CSINode. exists is false if the CSINode was
+// deleted. keys must be sorted and unique, as topology.KeySet returns them.
 func (t *table) setCSINode(name string, exists, registered bool, keys []string) {
 	node := t.nodes[name]
 	old := node.set
@@ -96,6 +101,7 @@ func (t *table) setCSINode(name string, exists, registered bool, keys []string) 
 		node.set.csiNodes++
 	}
 	t.put(name, node)
+
 	if old != nil {
 		if old.csiNodes--; old.csiNodes == 0 {
 			delete(t.sets, setID(old.keys))
@@ -111,6 +117,7 @@ func (t *table) put(name string, node record) {
 	if node == before {
 		return
 	}
+
 	t.version++
 	if segment, ok := node.member().Segment(); ok {
 		if t.segments[segment]++; t.segments[segment] == 1 {
@@ -123,6 +130,7 @@ func (t *table) put(name string, node record) {
 			t.recordChange(segment, false)
 		}
 	}
+
 	if node == (record{}) {
 		delete(t.nodes, name)
 		return
@@ -130,7 +138,7 @@ func (t *table) put(name string, node record) {
 	t.nodes[name] = node
 }
 
-// recordChange records that a segment was added or removed. The reverse since takeChanges cancels it.
+// recordChange records that a segment was added or removed. Opposite changes cancel each other.
 func (t *table) recordChange(s topology.Segment, added bool) {
 	if _, ok := t.changed[s]; ok {
 		delete(t.changed, s)
@@ -173,17 +181,17 @@ func (t *table) allTerms() *topology.Terms {
 	list := &t.all
 	if len(t.sets) == 1 {
 		for _, set := range t.sets {
-			list = &set.terms // the same terms as for claims with a selected node
+			list = &set.terms // Share the list with the claims that have a selected node.
 		}
 	}
 	return t.update(list, func() map[topology.Segment]int { return t.segments })
 }
 
-// termsOf returns the segments of keys on the nodes where the driver registered all of them.
+// termsOf returns the terms of the nodes where the driver registered all these keys, reduced to them.
 func (t *table) termsOf(keys []string) *topology.Terms {
 	set, ok := t.sets[setID(keys)]
 	if !ok {
-		set = &keySet{} // the keys of a hint: the list is not stored
+		set = &keySet{} // No node has just these keys, as can happen with a hint. Nothing is cached.
 	}
 	return t.update(&set.terms, func() map[topology.Segment]int {
 		if ok && len(t.sets) == 1 {
@@ -193,21 +201,24 @@ func (t *table) termsOf(keys []string) *topology.Terms {
 	})
 }
 
-// admittedTerms is termsOf for the nodes whose labels satisfy allowed. The content of allowed must never change.
+// admittedTerms is like termsOf, but only for the nodes whose labels satisfy the allowedTopologies
+// of a class. The content of allowed must never change.
 func (t *table) admittedTerms(keys []string, allowed []corev1.TopologySelectorTerm) *topology.Terms {
 	at := slices.IndexFunc(t.admitted, func(l *admittedList) bool {
 		return slices.Equal(l.keys, keys) && reflect.DeepEqual(l.allowed, allowed)
 	})
 	if at < 0 {
 		at = 0
-		t.admitted = slices.Insert(t.admitted[:min(len(t.admitted), maxAdmitted-1)], at, &admittedList{keys: keys, allowed: allowed})
+		t.admitted = slices.Insert(t.admitted[:min(len(t.admitted), maxAdmitted-1)], at,
+			&admittedList{keys: keys, allowed: allowed})
 	}
 	return t.update(&t.admitted[at].terms, func() map[topology.Segment]int {
 		return t.project(keys, func(labels topology.Segment) bool { return labels.AllowedBy(allowed) })
 	})
 }
 
-// project counts the segments of keys on the selected nodes where the driver registered all of them.
+// project reduces the labels of nodes to these keys, and counts the nodes of each resulting
+// segment. It skips nodes that aren't selected, or where the driver didn't register all the keys.
 func (t *table) project(keys []string, selected func(labels topology.Segment) bool) map[topology.Segment]int {
 	found := map[topology.Segment]int{}
 	for _, node := range t.nodes {
@@ -224,17 +235,19 @@ func (t *table) project(keys []string, selected func(labels topology.Segment) bo
 // keyless reports whether the driver is registered on some node, and has topology keys on none.
 func (t *table) keyless() bool { return len(t.sets) == 0 && t.segments[topology.Segment{}] > 0 }
 
-// update updates a list and returns it. Without added or removed terms the result is the same object, else it shares the terms that
-// stay with the old one: requests in flight hold that.
+// update recomputes a list if it is outdated, and returns its terms. They are the same object if
+// nothing was added or removed. Otherwise they share the remaining terms with the old object, which
+// requests in flight still hold.
 func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topology.Terms {
 	if l.terms != nil && l.version == t.version {
 		return l.terms
 	}
+
 	found := terms()
 	old := l.terms.Segments()
 	removed := false
 	known := make(map[topology.Segment]bool, len(old)+1)
-	known[topology.Segment{}] = true // it is never a term
+	known[topology.Segment{}] = true // The empty segment is never a term.
 	for _, s := range old {
 		known[s] = true
 		removed = removed || found[s] == 0
@@ -245,6 +258,7 @@ func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topo
 			added = append(added, s)
 		}
 	}
+
 	if l.terms == nil || removed || len(added) > 0 {
 		l.terms = l.terms.Update(func(s topology.Segment) bool { return found[s] == 0 }, added)
 	}
@@ -253,7 +267,12 @@ func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topo
 }
 
 func (n record) member() topology.Member {
-	m := topology.Member{NodeExists: n.nodeExists, CSINodeExists: n.csiNodeExists, Registered: n.registered, Labels: n.labels}
+	m := topology.Member{
+		NodeExists:    n.nodeExists,
+		CSINodeExists: n.csiNodeExists,
+		Registered:    n.registered,
+		Labels:        n.labels,
+	}
 	if n.set != nil {
 		m.Keys = n.set.keys
 	}

@@ -9,8 +9,9 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
-// Affinity returns the node affinity for a volume that is accessible from these topologies: a term for each of them in their order,
-// with its expressions sorted by key. Topologies without segments and duplicates are skipped; if none remains, the result is nil.
+// Affinity returns the node affinity of a PersistentVolume that is accessible from these CSI
+// topologies. Each becomes one term, in order, with its expressions sorted by key. Empty topologies
+// and duplicates are skipped, and if none remains, the result is nil.
 func Affinity(accessible []*csi.Topology) *corev1.VolumeNodeAffinity {
 	var terms []corev1.NodeSelectorTerm
 	seen := map[Segment]bool{}
@@ -20,10 +21,13 @@ func Affinity(accessible []*csi.Topology) *corev1.VolumeNodeAffinity {
 			continue
 		}
 		seen[s] = true
+
 		var term corev1.NodeSelectorTerm
 		for key, value := range s.All() {
 			term.MatchExpressions = append(term.MatchExpressions, corev1.NodeSelectorRequirement{
-				Key: key, Operator: corev1.NodeSelectorOpIn, Values: []string{value},
+				Key:      key,
+				Operator: corev1.NodeSelectorOpIn,
+				Values:   []string{value},
 			})
 		}
 		terms = append(terms, term)
@@ -34,8 +38,9 @@ func Affinity(accessible []*csi.Topology) *corev1.VolumeNodeAffinity {
 	return &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: terms}}
 }
 
-// Accessible reports whether a volume with this affinity is accessible from a node whose driver reports local as its topology. It is
-// true if local or the required affinity is nil. It returns an error if no term matches and one of them is invalid.
+// Accessible reports whether a volume with this affinity is accessible from a node whose driver
+// reports local as its topology. It is true if local or the required affinity is nil. It returns an
+// error if no term matches and one of them is invalid.
 func Accessible(affinity *corev1.VolumeNodeAffinity, local *csi.Topology) (bool, error) {
 	if local == nil || affinity == nil || affinity.Required == nil {
 		return true, nil

@@ -7,13 +7,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxTerms is the number of terms that allowedTopologies may expand to, including duplicates. Requests with fewer terms
-// than this are already too large for drivers.
+// maxTerms limits how many terms the allowedTopologies of a StorageClass may expand to, including
+// duplicates. Each term is one topology segment in a CreateVolume request, and even requests with
+// fewer are too large for drivers.
 const maxTerms = 20_000
 
-// expand returns the segments of a class's allowedTopologies, canonical: for each entry all combinations of one value
-// from each expression. An entry without expressions has none. It returns an error if there would be more than
-// maxTerms.
+// expand returns the segments of a class's allowedTopologies, sorted and without duplicates. Each
+// entry yields all combinations of one value from each expression, and none if it has no
+// expressions. It returns an error if there would be more than maxTerms.
 func expand(allowed []corev1.TopologySelectorTerm) ([]Segment, error) {
 	size, err := expandedSize(allowed)
 	if err != nil {
@@ -87,8 +88,8 @@ func isEmptyTopology(allowed []corev1.TopologySelectorTerm) bool {
 	return !slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool { return len(effective(entry)) > 0 })
 }
 
-// effective returns the expressions of an entry after the last one without values. API validation refuses expressions
-// without values.
+// effective returns the expressions of an entry that follow the last one without values. Normally
+// that is all of them, because API validation refuses expressions without values.
 func effective(entry corev1.TopologySelectorTerm) []corev1.TopologySelectorLabelRequirement {
 	expressions := entry.MatchLabelExpressions
 	for i, expression := range slices.Backward(expressions) {
@@ -127,8 +128,8 @@ func sameAllowed(a, b []corev1.TopologySelectorTerm) bool {
 	})
 }
 
-// Expansions caches the terms of allowedTopologies, so that claims of one class share them. The zero value is ready for
-// use. It is safe for concurrent use. A nil Expansions caches nothing.
+// Expansions caches the terms of allowedTopologies, so that claims of one class share them. The
+// zero value is ready for use. It is safe for concurrent use. A nil Expansions caches nothing.
 type Expansions struct {
 	recent[[]corev1.TopologySelectorTerm, *Terms]
 }

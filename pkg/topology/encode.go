@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// minEncoded is the length of the shortest list that is encoded: encoding a shorter one again costs less than finding it.
+	// minEncoded is the number of topologies from which the wire format of a CreateVolume
+	// requirement is cached. Marshaling a shorter list again costs less than looking it up.
 	minEncoded = 16
 	// maxEncodedBytes bounds the size of the encodings that an Encoder caches.
 	maxEncodedBytes = 16 << 20
@@ -22,8 +23,8 @@ const (
 	fieldPreferred protowire.Number = 2
 )
 
-// Encoder caches the wire format of requirements that share a list of terms, so that a call copies bytes and does not marshal every
-// term twice. The zero value is ready for use. It is safe for concurrent use.
+// Encoder caches the wire format of requirements that share a list of terms, so that a call copies bytes
+// and does not marshal every term twice. The zero value is ready for use. It is safe for concurrent use.
 //
 // With 2,000 nodes, a new volume costs 2.5 ms of CPU time with it, and 8.8 ms with proto.Marshal alone.
 type Encoder struct {
@@ -34,18 +35,22 @@ type Encoder struct {
 //
 //	preferred 0 … n-1 │ requisite 0 … n-1 │ preferred 0 … n-1
 //
-// The fields of a message may have any order. So for each i, the bytes from preferred i on the left to preferred i-1 on the right are
-// a complete requirement whose preferred is rotated by i.
+// The fields of a message may have any order. So for each i, the bytes from preferred i on the left
+// to preferred i-1 on the right are a complete requirement whose preferred is rotated by i.
 type encodedList struct {
 	bytes []byte
-	// left and right are the offsets of the preferred terms in the left and in the right part.
-	left, right []int
+	// left has the offset of each preferred term in the left part.
+	left []int
+	// right has the same for the right part.
+	right []int
 }
 
 func (l *encodedList) share() float64 { return float64(len(l.bytes)) / maxEncodedBytes }
 
-// Compact returns a requirement that is the same as r on the wire. If preferred is a rotation of requisite, as in the results of Require,
-// the result holds both encoded, and its getters return nothing; else it is r itself. The terms of r must never change.
+// Compact returns a requirement that is the same as r on the wire. If r is long and its preferred
+// terms are a rotation of the requisite ones, as in the results of Require, the result holds both
+// as unknown protobuf fields, and its getters return nothing. Otherwise it is r itself. The terms
+// of r must never change.
 func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement, error) {
 	n := len(r.GetRequisite())
 	if n < minEncoded || len(r.GetPreferred()) != n || len(r.ProtoReflect().GetUnknown()) > 0 {
@@ -55,6 +60,7 @@ func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement,
 	if first < 0 {
 		return r, nil
 	}
+
 	terms := r.GetRequisite()
 	list, err := e.get(terms, slices.Equal, func() (*encodedList, error) { return encodeList(terms) })
 	if err != nil {
@@ -65,8 +71,8 @@ func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement,
 	return compact, nil
 }
 
-// rotation returns the offset in requisite at which preferred begins, or -1 if preferred is no rotation of requisite. It compares the
-// pointers.
+// rotation returns the offset in requisite at which preferred begins, or -1 if preferred is no
+// rotation of requisite. It compares the pointers.
 func rotation(requisite, preferred []*csi.Topology) int {
 	first := slices.Index(requisite, preferred[0])
 	if first < 0 {
@@ -91,6 +97,7 @@ func encodeList(terms []*csi.Topology) (*encodedList, error) {
 		}
 		size += protowire.SizeTag(fieldPreferred) + protowire.SizeBytes(len(encoded[i]))
 	}
+
 	list.bytes = make([]byte, 0, 3*size)
 	appendAll := func(field protowire.Number, starts []int) {
 		for i, b := range encoded {

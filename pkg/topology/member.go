@@ -8,10 +8,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Member is a node and the registration of the driver on it. The zero value is a node that does not exist.
+// Member is what a Node and its CSINode say about the topology of the driver on that node. The zero
+// value is a node that does not exist.
 type Member struct {
-	// NodeExists and CSINodeExists say whether the Node and the CSINode exist.
-	NodeExists, CSINodeExists bool
+	NodeExists    bool
+	CSINodeExists bool
 	// Registered says whether the CSINode lists the driver.
 	Registered bool
 	// Keys are the topology keys that the driver registered on the node, as KeySet returns them.
@@ -20,8 +21,8 @@ type Member struct {
 	Labels Segment
 }
 
-// Segment returns the segment of the node; false if the node does not exist, the driver is not registered on it, or a label is missing.
-// For a driver without keys it is the segment without pairs.
+// Segment returns the node's labels for the driver's topology keys, which are empty for a driver
+// without keys. It returns false if the node does not exist, lacks the driver, or lacks a label.
 func (m Member) Segment() (Segment, bool) {
 	if !m.NodeExists || !m.CSINodeExists || !m.Registered {
 		return Segment{}, false
@@ -29,21 +30,25 @@ func (m Member) Segment() (Segment, bool) {
 	return m.Labels.Project(m.Keys)
 }
 
-// Select returns the segment of the node as the selected node of a claim, or an error that says what is missing. It has ErrNodeGone in
-// its chain if the Node or the CSINode does not exist.
+// Select is like Segment for the selected node of a claim, but requires topology keys, and returns an
+// error that says what is missing. That wraps ErrNodeGone if the Node or the CSINode does not exist.
 func (m Member) Select(node string) (Segment, error) {
 	if !m.CSINodeExists {
 		return Segment{}, fmt.Errorf("read CSINode %q of the selected node: not found: %w", node, ErrNodeGone)
 	}
 	if !m.Registered {
-		return Segment{}, fmt.Errorf("no topology key found on CSINode %q: the driver is not registered there: check that its node plugin is running", node)
+		return Segment{}, fmt.Errorf(
+			"no topology key found on CSINode %q: the driver is not registered there: check that its node plugin is running",
+			node)
 	}
 	if !m.NodeExists {
-		return Segment{}, fmt.Errorf("read the selected node %q with topology keys [%s]: not found: %w", node, strings.Join(m.Keys, " "), ErrNodeGone)
+		return Segment{}, fmt.Errorf("read the selected node %q with topology keys [%s]: not found: %w",
+			node, strings.Join(m.Keys, " "), ErrNodeGone)
 	}
 	if len(m.Keys) == 0 {
 		return Segment{}, checkKeyless(Request{SelectedNode: node})
 	}
+
 	segment, ok := m.Labels.Project(m.Keys)
 	if !ok {
 		return Segment{}, fmt.Errorf("topology labels of the selected node %q are {%s}, but the expected keys are [%s]",
@@ -52,7 +57,7 @@ func (m Member) Select(node string) (Segment, error) {
 	return segment, nil
 }
 
-// Keyless reports whether the node exists and the driver is registered there without topology keys topology key.
+// Keyless reports whether the node exists and the driver is registered there without topology keys.
 func (m Member) Keyless() bool { return m.NodeExists && m.Registered && len(m.Keys) == 0 }
 
 // CheckAllowed returns an error unless the labels of the selected node satisfy allowedTopologies.
@@ -62,15 +67,16 @@ func (m Member) CheckAllowed(node string, allowed []corev1.TopologySelectorTerm)
 	}
 	keys := otherKeys(allowed, nil)
 	labels := Restrict(m.Labels.Map(), func(key string) bool { return slices.Contains(keys, key) })
-	return fmt.Errorf("the labels {%s} of the selected node %q are not in allowedTopologies %s", labels, node, describe(allowed))
+	return fmt.Errorf("the labels {%s} of the selected node %q are not in allowedTopologies %s",
+		labels, node, describe(allowed))
 }
 
-// KeySet returns keys sorted and without duplicates, in a new slice; nil if there are none.
+// KeySet returns keys sorted and without duplicates, in a new slice, or nil if there are none.
 func KeySet(keys []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(keys)))
 }
 
-// Restrict returns the segment of the pairs whose key is one of keys.
+// Restrict returns the segment of those pairs whose key the function keys accepts.
 func Restrict(pairs map[string]string, keys func(string) bool) Segment {
 	var list []pair
 	for key, value := range pairs {

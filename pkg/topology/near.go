@@ -12,7 +12,8 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
-// ErrLabelsUnread is in the chain of an error if labels of Nodes that are no keys of the driver could not be read.
+// ErrLabelsUnread is wrapped by errors about reading labels of Nodes beyond the driver's topology
+// keys, such as those in the node affinity of the volume that a clone should be placed near.
 var ErrLabelsUnread = errors.New("cannot read the labels of Nodes")
 
 // AffinityKeys returns the label keys of a node affinity, sorted.
@@ -26,7 +27,7 @@ func AffinityKeys(affinity *corev1.VolumeNodeAffinity) []string {
 	return KeySet(keys)
 }
 
-// DescribeAffinity returns where a volume with this node affinity is, for messages; empty if it is everywhere.
+// DescribeAffinity formats a node affinity for messages. It returns "" if all nodes are allowed.
 func DescribeAffinity(affinity *corev1.VolumeNodeAffinity) string {
 	return strings.Join(listed(affinityTerms(affinity), func(term corev1.NodeSelectorTerm) string {
 		var parts []string
@@ -54,31 +55,37 @@ func (m Member) Reaches(node string, affinity *corev1.VolumeNodeAffinity) bool {
 	return reachedFrom(affinity, node)(m.Labels.Map())
 }
 
-// reachedFrom returns a function that reports whether labels satisfy the affinity. node is empty if it is not known.
+// reachedFrom returns a function that reports whether labels satisfy the affinity. node is empty if
+// it is not known.
 func reachedFrom(affinity *corev1.VolumeNodeAffinity, node string) func(labels map[string]string) bool {
 	if len(affinityTerms(affinity)) == 0 {
 		return func(map[string]string) bool { return true }
 	}
 	selector := nodeaffinity.NewLazyErrorNodeSelector(affinity.Required)
 	return func(labels map[string]string) bool {
-		matches, _ := selector.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, Labels: labels}}) // an invalid term matches nothing
+		// The error is ignored, because an invalid term simply matches nothing.
+		matches, _ := selector.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, Labels: labels}})
 		return matches
 	}
 }
 
-// nearFirst moves the terms to the front that a volume with the affinity can be reached from. If no term has the keys to
-// tell, these are the terms of the nodes that can reach it. nodeLabels may be nil.
+// nearFirst moves to the front the topologies from which a volume with the affinity can be reached.
+// If none matches, perhaps because they lack the affinity's keys, it moves those of the nodes that
+// can reach the volume. nodeLabels may be nil.
 func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeLabels func() []Segment) []*csi.Topology {
 	reaches := reachedFrom(affinity, "")
 	if sorted, found := toFront(terms, reaches); found || nodeLabels == nil {
 		return sorted
 	}
 	near := slices.DeleteFunc(nodeLabels(), func(node Segment) bool { return !reaches(node.Map()) })
-	sorted, _ := toFront(terms, func(term map[string]string) bool { return slices.ContainsFunc(near, SegmentOf(term).In) })
+	sorted, _ := toFront(terms, func(term map[string]string) bool {
+		return slices.ContainsFunc(near, SegmentOf(term).In)
+	})
 	return sorted
 }
 
-// toFront returns a new list that begins with the selected terms, and whether there are any. Both parts keep their order.
+// toFront returns a new list that begins with the selected terms, and whether there are any. Both
+// parts keep their order.
 func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) (sorted []*csi.Topology, found bool) {
 	sorted = make([]*csi.Topology, 0, len(terms))
 	var rest []*csi.Topology

@@ -5,14 +5,16 @@ import (
 	"sync"
 )
 
-// maxRecent is the largest number of results in a recent.
+// maxRecent is how many results a cache of topology terms, or of their encodings, holds at most.
 const maxRecent = 16
 
-// recent is a cache of the results for the most recently used keys. It holds at most maxRecent results, and the sum of their shares of
-// the allowed size is at most one; the latest result is always kept. The zero value is ready for use. It is safe for concurrent use.
+// recent is a small LRU cache for keys that aren't comparable. Each value reports its share of the
+// size limit, and old results are evicted once the shares exceed one or there are more than maxRecent.
+// The latest result is always kept. The zero value is ready to use, and is safe for concurrent use.
 type recent[K any, V interface{ share() float64 }] struct {
-	mu      sync.Mutex
-	results []result[K, V] // most recently used first
+	mu sync.Mutex
+	// results begins with the most recently used one.
+	results []result[K, V]
 }
 
 type result[K, V any] struct {
@@ -20,10 +22,12 @@ type result[K, V any] struct {
 	value V
 }
 
-// get returns the result for a key, from the cache or from create. Errors are not cached. The content of key must never change.
+// get returns the result for a key, from the cache or from create. Errors are not cached. The
+// content of key must never change.
 func (r *recent[K, V]) get(key K, same func(a, b K) bool, create func() (V, error)) (V, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	found := result[K, V]{key: key}
 	if at := slices.IndexFunc(r.results, func(known result[K, V]) bool { return same(known.key, key) }); at >= 0 {
 		found = r.results[at]
@@ -34,6 +38,7 @@ func (r *recent[K, V]) get(key K, same func(a, b K) bool, create func() (V, erro
 			return found.value, err
 		}
 	}
+
 	r.results = slices.Insert(r.results, 0, found)
 	total := 0.0
 	for i, known := range r.results {

@@ -13,44 +13,46 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ErrNodeGone is in the chain of an error if the selected node or its CSINode does not exist. Then another node must be
-// selected, unless the outcome of a CreateVolume call is unknown.
+// ErrNodeGone is wrapped by the error of a topology requirement whose selected node, or its CSINode, does
+// not exist. Another node must then be selected, unless the outcome of a CreateVolume call is unknown.
 var ErrNodeGone = errors.New("the selected node is gone")
 
-// Request is what a claim, its class and the flags say about the topology of a volume. The zero value needs no
-// requirement.
+// Request is what a claim, its class and the flags say about the topology of a volume. Require turns it
+// into a list of terms, each of which is a segment such as a zone. The zero value needs no requirement.
 type Request struct {
 	// ClaimName decides which term is the first preferred one if no node is selected.
 	ClaimName string
 	// ClaimUID stands in for an empty name.
 	ClaimUID types.UID
-	// AllowedTopologies are those of the class, translated if the class is one of an in-tree plugin. Their content must
-	// never change.
+	// AllowedTopologies are those of the class, translated if the class is one of an in-tree
+	// plugin. Their content must never change.
 	AllowedTopologies []corev1.TopologySelectorTerm
-	// SelectedNode is the selected node of the claim; empty: none.
+	// SelectedNode is the node that was selected for the claim, if there is one.
 	SelectedNode string
 	// Strict requires the segment of the selected node and no other (--strict-topology).
 	Strict bool
-	// Immediate requires the segments of the cluster if there is neither a selected node nor allowedTopologies
-	// (--immediate-topology).
+	// Immediate requires the segments of the cluster if there is neither a selected node nor
+	// allowedTopologies (--immediate-topology).
 	Immediate bool
-	// KeepNodeTopology sends, for a selected node, the segments of the cluster that satisfy allowedTopologies, in place of
-	// allowedTopologies: the first preferred term is then the complete segment of the node (--keep-node-topology). It also
-	// lets allowedTopologies name any label of the nodes; see LabelKeys.
+	// KeepNodeTopology (--keep-node-topology) applies to claims with a selected node. Instead of
+	// allowedTopologies, it sends the cluster's segments that satisfy them, so that the first preferred
+	// term is the node's complete segment. It also lets allowedTopologies name any label of the nodes.
 	KeepNodeTopology bool
-	// Optional requires nothing of a driver that is registered without keys, unless there are allowedTopologies
-	// (--topology-optional).
+	// Optional requires nothing of a driver that is registered without keys, unless there are
+	// allowedTopologies (--topology-optional).
 	Optional bool
-	// Near is the node affinity of a clone's source; nil: none. Without a selected node, the terms that it can be reached
-	// from are preferred.
+	// Near is the node affinity of a clone's source, or nil. Without a selected node, the terms
+	// from which the source can be reached are preferred.
 	Near *corev1.VolumeNodeAffinity
-	// Hint is the first preferred term from an earlier process. It is used, restricted to the keys of the driver, if
-	// SelectedNode does not exist; nil: that is an error. Without a selected node it stays the first.
+	// Hint is the first preferred term of an earlier process's request, or nil. Restricted to the
+	// driver's keys, it stands in for a SelectedNode that does not exist, which is otherwise an
+	// error. Without a selected node, it stays the first preferred term.
 	Hint map[string]string
 }
 
-// LabelKeys returns the keys of allowedTopologies that only the labels of Nodes can answer, because they are not among
-// the driver's keys on the selected node. It is empty unless there is one, and KeepNodeTopology is set.
+// LabelKeys returns the keys of allowedTopologies that must be checked against the labels of Nodes,
+// because they are not among the driver's keys on the selected node. It returns none unless a node
+// is selected and KeepNodeTopology is set.
 func (r Request) LabelKeys(driverKeys []string) []string {
 	if !r.KeepNodeTopology || r.SelectedNode == "" {
 		return nil
@@ -74,25 +76,28 @@ func (r Request) NeedsTerms() bool {
 type Facts struct {
 	// Node is the segment of the selected node, if there is one.
 	Node Segment
-	// Keys are, for error messages, the topology keys that the driver registered on the selected node, or else on any
-	// node.
+	// Keys are, for error messages, the topology keys that the driver registered on the selected
+	// node, or else on any node.
 	Keys []string
-	// Terms are the segments of all nodes. For a selected node they are only those with all of Keys, restricted to Keys.
-	// They are used only if Request.NeedsTerms returns true.
+	// Terms are the segments of all nodes. For a selected node they are only those with all of
+	// Keys, restricted to Keys. They are used only if Request.NeedsTerms returns true.
 	Terms *Terms
-	// Expansions caches the terms of allowedTopologies. Nil: no cache.
+	// Expansions, if not nil, caches the terms of allowedTopologies.
 	Expansions *Expansions
-	// Keyless says that the driver is registered without keys: on the selected node, or else wherever it is registered.
+	// Keyless reports that the driver has no topology keys on the selected node or, if none is
+	// selected, on any node where it is registered.
 	Keyless bool
-	// Admitted says that Node and Terms are of nodes whose labels satisfy allowedTopologies; see Request.LabelKeys.
+	// Admitted reports that the caller has already checked the nodes of Node and Terms against
+	// allowedTopologies. See Request.LabelKeys.
 	Admitted bool
-	// NodeLabels returns the labels of the driver's nodes, with the keys of Request.Near. Nil: they are not known.
+	// NodeLabels, if not nil, returns the labels of the driver's nodes, including those that
+	// Request.Near names.
 	NodeLabels func() []Segment
 }
 
-// Require returns the accessibility requirement for a request; nil: none. Preferred has the terms of requisite, and is
-// a rotation of it unless Near or Hint moves some to the front. The result shares its terms with others and must not be
-// changed.
+// Require returns the accessibility requirement for a request, or nil if it needs none. The
+// preferred terms are a rotation of the requisite ones, unless Near or Hint moves some to the
+// front. The result shares its terms with other results and must not be changed.
 func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	if f.Keyless && (r.SelectedNode != "" || r.NeedsTerms()) {
 		return nil, checkKeyless(r)
@@ -106,6 +111,7 @@ func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	if len(r.AllowedTopologies) == 0 && !r.Immediate {
 		return nil, nil
 	}
+
 	terms, err := requisite(r, f)
 	if err != nil || terms.Len() == 0 {
 		return nil, err
@@ -115,7 +121,9 @@ func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 		requirement.Preferred = nearFirst(requirement.GetPreferred(), r.Near, f.NodeLabels)
 	}
 	if r.Hint != nil {
-		requirement.Preferred, _ = toFront(requirement.GetPreferred(), func(term map[string]string) bool { return maps.Equal(term, r.Hint) })
+		requirement.Preferred, _ = toFront(requirement.GetPreferred(), func(term map[string]string) bool {
+			return maps.Equal(term, r.Hint)
+		})
 	}
 	return requirement, nil
 }
@@ -124,7 +132,8 @@ func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
 func checkKeyless(r Request) error {
 	problem := "no available topology found: no node has registered the driver with a topology key"
 	if r.SelectedNode != "" {
-		problem = fmt.Sprintf("no topology key found on CSINode %q: the driver is registered there without topology keys", r.SelectedNode)
+		problem = fmt.Sprintf("no topology key found on CSINode %q: the driver is registered there without topology keys",
+			r.SelectedNode)
 	}
 	switch {
 	case len(r.AllowedTopologies) > 0:
@@ -144,6 +153,7 @@ func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
 		}
 		return NewTerms([]Segment{f.Node}).requirement(0), nil
 	}
+
 	terms, err := requisite(r, f)
 	if err != nil || terms.Len() == 0 {
 		return nil, err
@@ -156,7 +166,8 @@ func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	return terms.requirement(first), nil
 }
 
-// adviseLabels returns the end of an error about allowedTopologies that name other keys than those of the driver.
+// adviseLabels returns the end of an error about allowedTopologies that name other keys than those
+// of the driver.
 func adviseLabels(r Request, f Facts) string {
 	if r.KeepNodeTopology || len(otherKeys(r.AllowedTopologies, f.Keys)) == 0 {
 		return ""
@@ -164,11 +175,13 @@ func adviseLabels(r Request, f Facts) string {
 	return "; to check allowedTopologies against the labels of the node, set --keep-node-topology"
 }
 
-// requisite returns the terms of the requirement. They are empty only if allowedTopologies expand to no segment.
+// requisite returns the terms of the requirement. They are empty only if allowedTopologies expand
+// to no segment.
 func requisite(r Request, f Facts) (*Terms, error) {
 	if len(r.AllowedTopologies) > 0 && (isEmptyTopology(r.AllowedTopologies) || !r.NeedsTerms()) {
 		return f.Expansions.terms(r.AllowedTopologies)
 	}
+
 	terms := f.Terms
 	if r.SelectedNode != "" {
 		// The terms may lack the node if it comes from a hint or from the API server.
@@ -180,6 +193,7 @@ func requisite(r Request, f Facts) (*Terms, error) {
 	if len(r.AllowedTopologies) == 0 {
 		return terms, nil
 	}
+
 	allowed := terms.satisfying(r.AllowedTopologies)
 	if allowed.Len() == 0 {
 		return nil, fmt.Errorf("no available topology found: allowedTopologies %s match none of %s",
@@ -193,7 +207,8 @@ func noTerms(keys []string) error {
 	if len(keys) == 0 {
 		return errors.New("no available topology found: no node has registered the driver with a topology key: check that its node plugin is running, and inspect the CSINode objects")
 	}
-	return fmt.Errorf("no available topology found: the driver's topology keys [%s] are not found as labels on any node where it registered them",
+	return fmt.Errorf(
+		"no available topology found: the driver's topology keys [%s] are not found as labels on any node where it registered them",
 		strings.Join(keys, " "))
 }
 
@@ -229,15 +244,17 @@ func describe(allowed []corev1.TopologySelectorTerm) string {
 	return "[" + strings.Join(texts, " ") + "]"
 }
 
-// spread returns which of n terms is the first preferred one for a claim. Claims of one StatefulSet get successive
-// terms by their ordinal, and the claims of one replica the same term. uid is used if name is empty.
+// spread returns which of n terms is the first preferred one for a claim. Claims of one StatefulSet
+// get successive terms by their ordinal, and the claims of one replica the same term. uid is used
+// if name is empty.
 func spread(name, uid string, n int) int {
 	hash, ordinal := spreadKey(name, uid)
-	// The addition must wrap around at 32 bits, like in the original provisioner.
+	// The addition must wrap around at 32 bits, as it does in external-provisioner.
 	return int((hash + ordinal) % uint32(n)) //nolint:gosec // n is the length of a list
 }
 
-// spreadKey splits the name of a claim, <template>-<set>-<ordinal>, into the hash of the set and the ordinal.
+// spreadKey splits the name of a claim, <template>-<set>-<ordinal>, into the hash of the set and
+// the ordinal.
 func spreadKey(name, uid string) (hash, ordinal uint32) {
 	if name == "" {
 		return fnv1(uid), 0

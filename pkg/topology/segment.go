@@ -12,16 +12,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Segment is a set of topology keys with their values, which all nodes of the segment have as labels. Segments with the same pairs are
-// equal with ==. The zero value has no pairs: every node is in it.
+// Segment is a CSI topology segment, which is a set of topology keys with their values, such as a
+// region and a zone. All nodes in the segment have these pairs as labels. Segments can be compared
+// with ==. The zero value has no pairs, so every node is in it.
 type Segment struct {
-	// encoded holds the pairs, sorted by key, then value: key NUL value NUL key NUL value NUL. NUL sorts before all other bytes, so
-	// that encodings with the same number of pairs sort like the pairs.
+	// encoded holds the pairs, sorted by key and then by value. Each key and value ends with a NUL, which
+	// sorts before all other bytes, so encodings with the same number of pairs sort like the pairs.
 	encoded string
 }
 
 // pair is one key with its value.
-type pair struct{ key, value string }
+type pair struct {
+	key   string
+	value string
+}
 
 func (p pair) compare(o pair) int {
 	return cmp.Or(strings.Compare(p.key, o.key), strings.Compare(p.value, o.value))
@@ -36,8 +40,8 @@ func SegmentOf(pairs map[string]string) Segment {
 	return segmentOfPairs(list)
 }
 
-// SegmentOfTerm returns the segment that a node selector term selects. It returns false if the term has match fields, or an expression
-// other than In with exactly one value.
+// SegmentOfTerm returns the segment that a node selector term selects. It returns false if the term
+// has match fields, or an expression other than In with exactly one value.
 func SegmentOfTerm(term corev1.NodeSelectorTerm) (Segment, bool) {
 	if len(term.MatchFields) > 0 {
 		return Segment{}, false
@@ -52,8 +56,8 @@ func SegmentOfTerm(term corev1.NodeSelectorTerm) (Segment, bool) {
 	return segmentOfPairs(list), true
 }
 
-// SegmentOfSelector returns the segment with the match labels of a label selector. It returns false for a nil selector and for one with
-// match expressions.
+// SegmentOfSelector returns the segment with the match labels of a label selector. It returns false
+// for a nil selector and for one with match expressions.
 func SegmentOfSelector(selector *metav1.LabelSelector) (Segment, bool) {
 	if selector == nil || len(selector.MatchExpressions) > 0 {
 		return Segment{}, false
@@ -68,6 +72,7 @@ func segmentOfPairs(list []pair) Segment {
 	}
 	slices.SortFunc(list, pair.compare)
 	list = slices.Compact(list)
+
 	size := 0
 	for _, p := range list {
 		size += len(p.key) + len(p.value) + 2
@@ -83,7 +88,8 @@ func segmentOfPairs(list []pair) Segment {
 	return Segment{encoded: b.String()}
 }
 
-// Labels cannot contain these two bytes, but a driver's answer may. The escapes keep the order.
+// The encoding reserves the bytes 0 and 1. Labels cannot contain them, but a driver's response may.
+// The escapes preserve the sort order.
 var (
 	escaper   = strings.NewReplacer("\x00", "\x01\x01", "\x01", "\x01\x02")
 	unescaper = strings.NewReplacer("\x01\x01", "\x00", "\x01\x02", "\x01")
@@ -157,11 +163,12 @@ func (s Segment) Get(key string) (string, bool) {
 	return "", false
 }
 
-// Project returns the segment with only these keys, which must be sorted; false if one is missing.
+// Project returns the segment with only these keys, which must be sorted, or false if one is missing.
 func (s Segment) Project(keys []string) (Segment, bool) {
 	if s.hasKeys(keys) {
 		return s, true
 	}
+
 	list := make([]pair, 0, len(keys))
 	rest := s.encoded
 	for _, want := range keys {
@@ -195,7 +202,7 @@ func (s Segment) hasKeys(keys []string) bool {
 	return rest == ""
 }
 
-// In reports whether other has all pairs of s.
+// In reports whether s is a subset of other. For example, {region=a} is in {region=a,zone=b}.
 func (s Segment) In(other Segment) bool {
 	others := other.encoded
 	for rest := s.encoded; rest != ""; {

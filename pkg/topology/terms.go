@@ -7,25 +7,28 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Terms is an immutable sorted list of segments without duplicates. Requirements share its CSI topologies. A nil Terms is empty. It is
-// safe for concurrent use.
+// Terms is the list of topology segments from which the requirements of CreateVolume requests are
+// built. It is sorted, has no duplicates and is immutable, so that requests can share it. A nil
+// Terms is empty. It is safe for concurrent use.
 type Terms struct {
 	segments []Segment
-	// ring has the CSI topologies of all segments twice, so that each rotation of the list is a part of it.
+	// ring has the CSI topologies of all segments twice, so that each rotation is a subslice of it.
 	ring []*csi.Topology
 
 	// parts caches the results of satisfying.
 	parts recent[[]corev1.TopologySelectorTerm, *Terms]
 }
 
+// share returns the fraction of a cache's capacity that t takes up.
 func (t *Terms) share() float64 { return float64(t.Len()) / maxTerms }
 
-// NewTerms returns the segments as Terms, without the one without pairs: it is no valid term.
+// NewTerms returns the segments as Terms. It leaves out the empty segment, which isn't a valid term.
 func NewTerms(segments []Segment) *Terms {
 	return (*Terms)(nil).Update(nil, segments)
 }
 
-// newTerms returns Terms of segments, which must be canonical. topologies has their CSI topologies, nil where there is none yet.
+// newTerms builds Terms from segments that are sorted and unique. topologies has the CSI form of
+// each segment, or nil where that has yet to be created.
 func newTerms(segments []Segment, topologies []*csi.Topology) *Terms {
 	if len(segments) > 0 && segments[0].IsEmpty() {
 		segments = segments[1:]
@@ -43,8 +46,8 @@ func newTerms(segments []Segment, topologies []*csi.Topology) *Terms {
 	return &Terms{segments: segments, ring: ring}
 }
 
-// Update returns the terms without those for which remove returns true, and with added. A nil remove removes nothing. The result shares
-// the CSI topologies with t, which does not change.
+// Update returns the terms without those for which remove returns true, and with added. A nil
+// remove removes nothing. The result shares the CSI topologies with t, which does not change.
 func (t *Terms) Update(remove func(Segment) bool, added []Segment) *Terms {
 	added = canonical(added)
 	merged := make([]Segment, 0, t.Len()+len(added))
@@ -54,6 +57,8 @@ func (t *Terms) Update(remove func(Segment) bool, added []Segment) *Terms {
 		merged = append(merged, s)
 		topologies = append(topologies, known)
 	}
+
+	// Merge the two sorted lists. A segment that is both removed and added stays.
 	for i, s := range t.Segments() {
 		for next < len(added) && Compare(added[next], s) < 0 {
 			add(added[next], nil)
@@ -88,7 +93,7 @@ func (t *Terms) Segments() []Segment {
 	return t.segments
 }
 
-// with returns the terms with s; t itself if it has s.
+// with returns the terms including s, which is t itself if it already has s.
 func (t *Terms) with(s Segment) *Terms {
 	if _, ok := slices.BinarySearchFunc(t.Segments(), s, Compare); ok {
 		return t
@@ -104,7 +109,7 @@ func (t *Terms) satisfying(allowed []corev1.TopologySelectorTerm) *Terms {
 	return part
 }
 
-// firstIn returns the index of the first term that is in s, or -1.
+// firstIn returns the index of the first term whose pairs are all in s, or -1.
 func (t *Terms) firstIn(s Segment) int {
 	if t.Len() > 0 && t.segments[0].Len() == s.Len() {
 		// No term has fewer pairs than s, so only s itself can be in it.
@@ -116,8 +121,8 @@ func (t *Terms) firstIn(s Segment) int {
 	return slices.IndexFunc(t.Segments(), func(term Segment) bool { return term.In(s) })
 }
 
-// requirement returns the requirement with all terms as requisite, and as preferred the same terms from index first on. The result must
-// not be changed.
+// requirement returns the requirement with all terms as requisite, and as preferred the same terms
+// from index first on. The result must not be changed.
 func (t *Terms) requirement(first int) *csi.TopologyRequirement {
 	n := t.Len()
 	return &csi.TopologyRequirement{
