@@ -12,16 +12,18 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// refusalMemory is how long a node remembers that it gave a claim back, after its last wait for that claim. Forget
-// cannot end that: it is also called while another node has the claim, which may give it back, too.
+// refusalMemory is how long a node remembers, after its last wait for a claim, that it gave the
+// claim back because it couldn't create the volume. Forget must not erase that memory, because it
+// is also called while another node has the claim, and that node may give it back too.
 const refusalMemory = time.Hour
 
-// repeatWarningAfter is the interval of the warnings that a claim does not fit. By default, events expire after an hour.
+// repeatWarningAfter is the interval of the warnings that a claim does not fit. By default, events
+// expire after an hour.
 const repeatWarningAfter = 20 * time.Minute
 
 // ContentionConfig describes a Contention.
 type ContentionConfig struct {
-	// Base is the longest first wait (--node-deployment-base-delay). Zero: no wait.
+	// Base is the longest first wait (--node-deployment-base-delay). Zero means no wait.
 	Base time.Duration
 	// Max is the longest wait (--node-deployment-max-delay).
 	Max time.Duration
@@ -29,17 +31,20 @@ type ContentionConfig struct {
 	Random func() float64
 }
 
-// Contention holds, for each claim that this node contends for, when the node may try to become its owner. The first wait follows
-// the order of the nodes if that is known, so that mostly one node tries. Each further wait is twice as long, less a random part, so
-// that few nodes try at the same time. It is safe for concurrent use.
+// Contention schedules when this node may try to become the owner of a claim, by writing itself as
+// the selected node. The first wait follows the order of the nodes, if that is known, so that
+// usually only one node tries. Each further wait is twice as long, minus a random part, so that few
+// nodes try at the same time. It is safe for concurrent use.
 type Contention struct {
 	cfg ContentionConfig
 
+	// mu guards the three maps.
 	mu       sync.Mutex
-	claims   map[types.UID]attempt // guarded by mu
-	refusals map[types.UID]refusal // guarded by mu
-	searches map[types.UID]search  // guarded by mu
-	// takenBySource says for each claim with a data source that some node has had whether the last one was that of the source.
+	claims   map[types.UID]attempt
+	refusals map[types.UID]refusal
+	searches map[types.UID]search
+	// takenBySource says, for each claim with a data source that has had a selected node, whether
+	// the last such node was the one that has the source.
 	takenBySource *cache.Expiring
 }
 
@@ -70,16 +75,20 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 		return nil, errors.New("contention: Base and Max must not be below zero")
 	}
 	return &Contention{
-		cfg: cfg, claims: map[types.UID]attempt{}, refusals: map[types.UID]refusal{}, searches: map[types.UID]search{},
+		cfg:           cfg,
+		claims:        map[types.UID]attempt{},
+		refusals:      map[types.UID]refusal{},
+		searches:      map[types.UID]search{},
 		takenBySource: cache.NewExpiring(),
 	}, nil
 }
 
-// Wait returns how long to wait before this node may try to become the owner of the claim; zero: it may now. A claim that is new
-// is added: its first wait follows the order, and is random if the order is zero. A node that gave the claim back goes last.
+// Wait returns how long to wait before this node may try to become the owner of the claim. The first wait
+// for a claim follows the order, or is random if that is zero. A node that gave the claim back goes last.
 func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	next, ok := c.claims[uid]
 	if !ok {
 		switch r, refused := c.refusals[uid]; {
@@ -98,7 +107,8 @@ func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Durati
 	return max(0, next.due.Sub(now))
 }
 
-// endOfFirstRound returns when every node will have had a turn at a claim for which this one begins to contend now.
+// endOfFirstRound returns when every node will have had a turn at a claim for which this one begins
+// to contend now.
 func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
 	round := min(c.cfg.Base, c.cfg.Max)
 	if c.searches[uid].isSourceHere() {
@@ -107,8 +117,8 @@ func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
 	return now.Add(round)
 }
 
-// takeWarning reports whether it is time to warn that the claim does not fit, and if so schedules the next warning. The
-// first try never warns, because another node may have room.
+// takeWarning reports whether it is time to warn that the claim does not fit, and if so schedules
+// the next warning. The first try never warns, because another node may have room.
 func (c *Contention) takeWarning(uid types.UID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,14 +131,15 @@ func (c *Contention) takeWarning(uid types.UID, now time.Time) bool {
 	return true
 }
 
-// lastWait returns a first wait that is longer than that of any node that has not given the claim back. Its random part
-// gives each node a turn if all have.
+// lastWait returns a first wait that is longer than that of any node that hasn't given the claim
+// back. If all nodes have, its random part gives each of them a turn.
 func (c *Contention) lastWait(r refusal, now time.Time) time.Duration {
 	afterOthers := min(c.cfg.Base, c.cfg.Max) + r.margin
 	return max(afterOthers, r.notBefore.Sub(now)) + time.Duration(c.cfg.Random()*float64(afterOthers/2))
 }
 
-// gaveBack makes this node go last for the claim, and starts a backoff that doubles each time from start to limit.
+// gaveBack makes this node go last for the claim, and starts a backoff that doubles each time from
+// start to limit.
 func (c *Contention) gaveBack(uid types.UID, now time.Time, start, limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,7 +184,7 @@ func (c *Contention) attempt(tries int, now time.Time) attempt {
 	return attempt{tries: tries, due: now.Add(delay(c.cfg.Base, c.cfg.Max, tries, c.cfg.Random()))}
 }
 
-// delay returns the wait after a number of tries: base, doubled for each of them and at most limit, less the part random of base.
+// delay returns base, doubled for each try and capped at limit, minus the fraction random of base.
 func delay(base, limit time.Duration, tries int, random float64) time.Duration {
 	return max(0, backoff.Delay(base, limit, tries)-time.Duration(random*float64(base)))
 }

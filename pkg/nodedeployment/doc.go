@@ -1,3 +1,4 @@
-// Package nodedeployment decides which claims an instance serves if one runs on each node. The instances contend for claims without a selected
-// node: one whose node has the capacity writes its node on the claim.
+// Package nodedeployment decides which PVCs a sidecar serves when one runs on each node
+// (--node-deployment). The sidecars contend for PVCs that bind immediately and have no selected
+// node. One whose node has the capacity wins by writing its node on the PVC.
 package nodedeployment

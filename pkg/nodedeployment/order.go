@@ -7,7 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Order is the rank of this node among those that contend for a claim. The zero value means that it is not known.
+// Order is the rank of this node among those that compete to provision a PVC with immediate binding.
+// They try in this order, so that they rarely conflict. The zero value means that the rank is unknown.
 type Order struct {
 	// Place is the rank. It counts from zero.
 	Place int
@@ -15,10 +16,10 @@ type Order struct {
 	Of int
 }
 
-// OrderOf returns the rank of a node among nodes for the claim with that UID; the zero Order if the node is not among them. It uses
-// rendezvous hashing: instances that know the same nodes agree without communication, and a node that is added or removed moves the
-// others by at most one rank. The names must differ. The hash must not change between releases: during an upgrade instances of two
-// releases contend.
+// OrderOf returns the rank of a node for the claim with that UID, or the zero Order if the node is not
+// among nodes, whose names must be unique. It uses rendezvous hashing, so instances that know the same
+// nodes agree without communicating, and adding or removing a node moves the others by at most one
+// rank. The hash must not change between releases, because two releases compete during an upgrade.
 func OrderOf(uid types.UID, node string, nodes []string) Order {
 	own := weight(uid, node)
 	order := Order{Of: len(nodes)}
@@ -39,20 +40,21 @@ func OrderOf(uid types.UID, node string, nodes []string) Order {
 }
 
 func weight(uid types.UID, node string) uint64 {
-	var d xxhash.Digest // does not allocate
+	var d xxhash.Digest // This does not allocate.
 	d.Reset()
-	_, _ = d.WriteString(string(uid)) // never fails
+	_, _ = d.WriteString(string(uid)) // These writes never fail.
 	_, _ = d.WriteString("/")
 	_, _ = d.WriteString(node)
 	return d.Sum64()
 }
 
-// headStart is how long the first node has a claim to itself. That is enough to take it, even in a burst, and it is all
-// that the claim loses if that node is full or down.
+// headStart is how long the first node has a claim to itself. That is enough to take it, even in a
+// burst, and it is all that the claim loses if that node is full or down.
 const headStart = time.Second
 
-// firstWait returns the wait before the first try. It is zero for the first node. The others follow one after the other between the
-// head start and base, or limit if that is less, and find a selected node unless those before them failed.
+// firstWait returns the wait before the first try. It is zero for the first node. The others follow
+// one after the other between the head start and base, or limit if that is less, and find a
+// selected node unless those before them failed.
 func (o Order) firstWait(base, limit time.Duration) time.Duration {
 	if o.Place == 0 {
 		return 0

@@ -21,7 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// peersPoll is the interval of the checks whether the other nodes are known.
+// peersPoll is how often a claim is retried while the list of the driver's nodes is incomplete.
 const peersPoll = 50 * time.Millisecond
 
 // CapacityGetter calls the driver's GetCapacity.
@@ -33,27 +33,33 @@ type CapacityGetter interface {
 type Peers interface {
 	// Ready reports whether Nodes is complete. It becomes true within seconds of the first call.
 	Ready() bool
-	// Nodes returns the names of the nodes that registered the driver; none if they cannot be read.
+	// Nodes returns the names of the nodes that registered the driver, or none if they can't be read.
 	Nodes() []string
 }
 
-// Ownership decides which claims the instance of one node serves. Its methods may be called concurrently once its fields are set.
+// Ownership decides which claims the sidecar of one node provisions with --node-deployment. A claim
+// belongs to its selected node. With immediate binding the scheduler selects none, so the nodes
+// contend for the claim, each trying to select itself after a wait.
+//
+// The methods may be called concurrently once the fields are set.
 type Ownership struct {
-	// Reader reads the objects that decisions depend on; its Node is the name of this node. Required.
+	// Reader reads the objects that decisions depend on, and names this node. Required.
 	Reader *lookup.Reader
 	// Events records events on claims. Required, except for Decide and HasCapacity.
 	Events *events.Recorder
-	// Contention has the waits of this node. Required, except for Decide and HasCapacity.
+	// Contention tracks how long this node waits. Required, except for Decide and HasCapacity.
 	Contention *Contention
-	// Peers are the nodes that contend. Nil: they are not known, and the first waits are random.
+	// Peers are the nodes that contend. If it is nil, the first wait for each claim is random.
 	Peers Peers
-	// Driver returns the capacity of this node. Nil: any claim fits.
+	// Driver returns the capacity of this node. If it is nil, any claim fits.
 	Driver CapacityGetter
-	// ImmediateBinding lets this node contend for claims of classes that bind immediately (--node-deployment-immediate-binding).
+	// ImmediateBinding lets this node contend for claims of classes that bind immediately
+	// (--node-deployment-immediate-binding).
 	ImmediateBinding bool
 	// RetryStart is the shortest wait after a failure.
 	RetryStart time.Duration
-	// RetryMax bounds the backoff for a claim that this node gave back. Zero: the backoff does not grow.
+	// RetryMax limits the backoff for a claim that this node gave back, because it couldn't create
+	// the volume. If it is zero, the backoff does not grow.
 	RetryMax time.Duration
 }
 
@@ -63,14 +69,17 @@ type Decision int
 const (
 	// Ignored means that this instance does nothing.
 	Ignored Decision = iota
-	// Owned means that this node is the claim's selected node: its instance provisions the claim.
+	// Owned means that this node is the claim's selected node, so this instance provisions it.
 	Owned
 	// Contend means that no node is selected, and that this instance tries to select its own after a wait.
 	Contend
 )
 
-// Decide returns what this instance does about the claim. An error comes with Ignored and is why the class excludes this node.
-func (o *Ownership) Decide(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (Decision, error) {
+// Decide returns what this instance does about the claim. An error comes only with Ignored, and
+// says why the class excludes this node, or why that couldn't be checked.
+func (o *Ownership) Decide(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (Decision, error) {
 	if selected := claim.Annotations[wellknown.AnnSelectedNode]; selected != "" {
 		if selected == o.Reader.Node {
 			return Owned, nil
@@ -86,7 +95,8 @@ func (o *Ownership) Decide(ctx context.Context, claim *corev1.PersistentVolumeCl
 	return Contend, nil
 }
 
-// Contends reports whether the nodes themselves choose one of them for the claims of the class, which may be nil.
+// Contends reports whether the nodes themselves choose one of them for the claims of the class,
+// which may be nil.
 func (o *Ownership) Contends(class *storagev1.StorageClass) bool {
 	if !o.ImmediateBinding || class == nil {
 		return false
@@ -96,7 +106,9 @@ func (o *Ownership) Contends(class *storagev1.StorageClass) bool {
 }
 
 // reachable returns an error if allowedTopologies of the class exclude this node.
-func (o *Ownership) reachable(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) error {
+func (o *Ownership) reachable(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) error {
 	r := o.Reader
 	if len(class.AllowedTopologies) == 0 || r.Topologies == nil {
 		return nil
@@ -105,13 +117,17 @@ func (o *Ownership) reachable(ctx context.Context, claim *corev1.PersistentVolum
 	if err != nil {
 		return nil //nolint:nilerr // the owner reports the error
 	}
-	_, err = r.Topologies.Require(ctx, r.Settings.TopologyRequest(claim, translated, provisioning.Placement{Node: r.Node}))
+	_, err = r.Topologies.Require(ctx,
+		r.Settings.TopologyRequest(claim, translated, provisioning.Placement{Node: r.Node}))
 	return err
 }
 
-// Own reports whether this node serves the claim. If not, this node contends for it, or other is true and another node serves it; next
-// is the result of the sync. When this node becomes the owner, the update of the claim adds it to the queue again.
-func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) (own, other bool, next loop.Result) {
+// Own reports whether this node serves the claim, and contends for a claim that has no node. other
+// is true if the claim is left to other nodes, and next tells the workqueue when to retry. When
+// this node becomes the owner, the update of the claim queues it again.
+func (o *Ownership) Own(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) (own, other bool, next loop.Result) {
 	decision, unreachable := o.Decide(ctx, claim, class)
 	switch decision {
 	case Owned:
@@ -130,16 +146,17 @@ func (o *Ownership) Own(ctx context.Context, claim *corev1.PersistentVolumeClaim
 		}
 		o.Contention.Forget(claim.UID)
 		return false, true, loop.Done()
-	case Contend:
+	case Contend: // This is handled below.
 	}
+
 	if wait := o.wait(ctx, claim, class); wait > 0 {
 		return false, false, loop.RequeueAfter(wait)
 	}
 	return false, false, o.contend(ctx, claim, class)
 }
 
-// GaveBack records that this node cannot create the volume of the claim. Call it before the selected node is removed.
-// Whenever the claim has no node from then on, this one contends after all that have not given it back.
+// GaveBack records that this node cannot create the volume of the claim. Call it before the selected
+// node is removed. From then on, this node contends only after all that haven't given the claim back.
 func (o *Ownership) GaveBack(claim types.UID) {
 	o.Contention.gaveBack(claim, time.Now(), o.RetryStart, max(o.RetryStart, o.RetryMax))
 }
@@ -148,7 +165,9 @@ func (o *Ownership) GaveBack(claim types.UID) {
 func (o *Ownership) Forget(claim types.UID) { o.Contention.Forget(claim) }
 
 // wait returns how long to wait before this node may try to become the owner of the claim.
-func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) time.Duration {
+func (o *Ownership) wait(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) time.Duration {
 	uid := claim.UID
 	if o.Contention.Has(uid) {
 		return o.Contention.Wait(uid, time.Now(), Order{})
@@ -157,6 +176,7 @@ func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClai
 	if !ready {
 		return peersPoll
 	}
+
 	if hasSource(claim) {
 		reading, cancel := loop.UntilStop(ctx, 0)
 		defer cancel()
@@ -168,7 +188,8 @@ func (o *Ownership) wait(ctx context.Context, claim *corev1.PersistentVolumeClai
 	return o.Contention.Wait(uid, time.Now(), order)
 }
 
-// order returns the rank of this node for the claim. ready is false while the other nodes are still being listed.
+// order returns the rank of this node for the claim. ready is false while the other nodes are still
+// being listed.
 func (o *Ownership) order(claim types.UID, class *storagev1.StorageClass) (_ Order, ready bool) {
 	// With allowedTopologies there is no order, because a node does not know which others the class admits.
 	if o.Peers == nil || len(class.AllowedTopologies) > 0 {
@@ -180,7 +201,8 @@ func (o *Ownership) order(claim types.UID, class *storagev1.StorageClass) (_ Ord
 	return OrderOf(claim, o.Reader.Node, o.Peers.Nodes()), true
 }
 
-// warnOfShortage records why the claim does not fit on this node, if no other node has taken it in its turn.
+// warnOfShortage records an event about why the claim does not fit on this node, once all other
+// nodes have had their turn to take it.
 func (o *Ownership) warnOfShortage(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, shortage error) {
 	due := o.Contention.takeWarning(claim.UID, time.Now())
 	if !due {
@@ -188,19 +210,22 @@ func (o *Ownership) warnOfShortage(claim *corev1.PersistentVolumeClaim, class *s
 	}
 	// Without an order, every node of a large cluster would warn, so none does.
 	if order, _ := o.order(claim.UID, class); order.Of > 0 && order.Place < reportingNodes {
-		o.Events.Record(claim, provisioning.EventFailed(
-			fmt.Errorf("no node has taken the PVC, and it does not fit on node %q: %w. Add capacity, or request a smaller volume", o.Reader.Node, shortage)))
+		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf(
+			"no node has taken the PVC, and it does not fit on node %q: %w. Add capacity, or request a smaller volume",
+			o.Reader.Node, shortage)))
 	}
 }
 
 // contend tries to make this node the owner of the claim, if it has the capacity.
-func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) loop.Result {
+func (o *Ownership) contend(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) loop.Result {
 	logger := klog.FromContext(ctx)
 	asking, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	shortage := o.checkCapacity(asking, claim, class)
 	if asking.Err() != nil {
-		return loop.Requeue() // stopped
+		return loop.Requeue() // The sidecar is shutting down.
 	}
 	if shortage != nil {
 		o.warnOfShortage(claim, class, shortage)
@@ -208,14 +233,16 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 		logger.V(4).Info("Not enough capacity on this node", "after", wait)
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
+
 	selected, err := o.selectNode(ctx, claim)
 	if err != nil {
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.Error(err, "Cannot become the owner of the PVC, trying again", "node", o.Reader.Node, "after", wait)
-		// Losing to another node is no error. A conflict means that the claim has changed during each of several updates.
+		// Losing to another node is not an error. A conflict means that several updates in a row failed.
 		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
+
 	o.Taken(claim)
 	if selected {
 		logger.V(2).Info("Became the owner of the PVC", "node", o.Reader.Node)
@@ -223,11 +250,13 @@ func (o *Ownership) contend(ctx context.Context, claim *corev1.PersistentVolumeC
 	return loop.Done()
 }
 
-// selectNode writes the name of this node on the claim. It returns false if the claim is gone or needs no node any more.
+// selectNode writes the name of this node on the claim. It returns false if the claim is gone or
+// needs no node any more.
 func (o *Ownership) selectNode(ctx context.Context, claim *corev1.PersistentVolumeClaim) (selected bool, err error) {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	_, err = cluster.UpdateClaim(ctx, o.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
-		selected = live.Annotations[wellknown.AnnSelectedNode] == "" && live.Spec.VolumeName == "" && live.DeletionTimestamp == nil
+		selected = live.Annotations[wellknown.AnnSelectedNode] == "" && live.Spec.VolumeName == "" &&
+			live.DeletionTimestamp == nil
 		if selected {
 			if live.Annotations == nil {
 				live.Annotations = map[string]string{}
@@ -242,14 +271,19 @@ func (o *Ownership) selectNode(ctx context.Context, claim *corev1.PersistentVolu
 	return selected, err
 }
 
-// HasCapacity reports whether this node has the capacity for the claim. It is true if that cannot be determined: the owner reports the
-// error. It reads no more than it needs, because all nodes call it.
-func (o *Ownership) HasCapacity(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+// HasCapacity reports whether this node has the capacity for the claim. It is true if that can't be
+// determined, so that the node that takes the claim reports the error. It reads no more than it
+// needs, because all nodes call it.
+func (o *Ownership) HasCapacity(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) bool {
 	return o.checkCapacity(ctx, claim, class) == nil
 }
 
 // checkCapacity returns why the claim does not fit on this node, or nil if it may fit.
-func (o *Ownership) checkCapacity(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) error {
+func (o *Ownership) checkCapacity(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+) error {
 	if o.Driver == nil {
 		return nil
 	}
@@ -259,10 +293,13 @@ func (o *Ownership) checkCapacity(ctx context.Context, claim *corev1.PersistentV
 	if err != nil || size == 0 {
 		return nil //nolint:nilerr // the owner reports the error
 	}
+
 	shortage := errors.New("the topology requirement excludes the node")
 	for _, accessible := range capacityTopologies(request.GetAccessibilityRequirements(), o.Reader.NodeTopology) {
 		answer, err := o.Driver.GetCapacity(ctx, &csi.GetCapacityRequest{
-			VolumeCapabilities: request.GetVolumeCapabilities(), Parameters: request.GetParameters(), AccessibleTopology: accessible,
+			VolumeCapabilities: request.GetVolumeCapabilities(),
+			Parameters:         request.GetParameters(),
+			AccessibleTopology: accessible,
 		})
 		if err != nil {
 			klog.FromContext(ctx).V(2).Info("Cannot read the capacity of this node, trying to create the volume", "err", err)

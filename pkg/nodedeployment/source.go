@@ -17,21 +17,22 @@ import (
 const (
 	// SourcePriority is how long only the node of a claim's data source may take the claim.
 	SourcePriority = time.Minute
-	// The pauses between attempts to locate a source grow within these bounds. The longest one lets the source's node
-	// notice well within SourcePriority.
+	// The pauses between attempts to locate a source grow within these bounds. The longest one lets
+	// the source's node notice well within SourcePriority.
 	minLocatePause = time.Second
 	maxLocatePause = SourcePriority / 2
 	// reportingNodes is how many nodes say why a claim waits. The first may be down.
 	reportingNodes = 2
-	// reportWaitAfter is how long a claim waits for the node of its source before an event says so. A node that runs
-	// takes the claim much sooner.
+	// reportWaitAfter is how long a claim waits for the node of its source before an event says so.
+	// A node that runs takes the claim much sooner.
 	reportWaitAfter = 10 * time.Second
 	// priorityMargin allows for the nodes having located the source at slightly different times.
 	priorityMargin = 5 * time.Second
 )
 
 // search is what this node knows about the data source of a claim without a selected node. It lasts
-// until some node is selected, and a claim that is given back gets a new one.
+// until some node is selected. If that node can't create the volume and gives the claim back, a new
+// search begins.
 //
 // Contention.mu guards the stored searches. The claim's worker takes a copy with searchOf, changes it
 // without the lock, because that may involve a request, and stores it with updateSearch. The event
@@ -107,8 +108,8 @@ func (s search) isSourceHere() bool { return s.place.Where != "" && !s.place.Out
 // hasDeferredRead reports whether this node has ever put off reading the source.
 func (s search) hasDeferredRead() bool { return !s.deferredAt.IsZero() }
 
-// turn returns how long this node leaves the claim to others or, if that is over, its rank among them. usual is its
-// rank for a claim without a source.
+// turn returns how long this node leaves the claim to others or, if that is over, its rank in the
+// order in which nodes try to take the claim. usual is its rank for a claim without a source.
 func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	switch s.phase() {
 	case locating:
@@ -120,7 +121,8 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	case sourceElsewhere:
 		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
 	case sourceDeclined:
-		// The first rank stays free, because it may not have been the source's node that gave the claim back.
+		// The first rank stays free, because it may not have been the source's node that gave the
+		// claim back.
 		if isRanked := usual.Of != 0; isRanked {
 			return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1}
 		}
@@ -130,8 +132,9 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	return 0, usual
 }
 
-// isTakenBySource reports whether a node that takes the claim now is that of the source. A node does not know the
-// topology of the others, but it knows that none of them may take the claim while the source's node has priority.
+// isTakenBySource reports whether a node that takes the claim now is that of the source. A node
+// does not know the topology of the others, but it knows that none of them may take the claim while
+// the source's node has priority.
 func (s search) isTakenBySource(now time.Time) bool {
 	if s.sourceGaveBack {
 		return false
@@ -145,15 +148,17 @@ func (s search) isTakenBySource(now time.Time) bool {
 	return !priorityHasBegun || now.Sub(since) < SourcePriority-priorityMargin
 }
 
-// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, each node does.
+// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, each
+// node does.
 func recordsEvents(usual Order) bool { return usual.Place < reportingNodes }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 }
 
-// Taken records that a node is selected for the claim. If that is the node of the data source and gives the claim back,
-// this one does not wait for it. After any other node, that of the source comes first again.
+// Taken records that a node is selected for the claim. If that node has the data source and later
+// gives the claim back, this node doesn't wait for it again. After any other node, the source's
+// node keeps its priority.
 func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 	if o.ImmediateBinding && hasSource(claim) {
 		o.Contention.noteTaken(claim.UID, time.Now())
@@ -161,9 +166,11 @@ func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 	o.Contention.Forget(claim.UID)
 }
 
-// sourceTurn is search.turn for a claim with a data source. No node takes the claim before the source is located: most
-// likely it would be the wrong one.
-func (o *Ownership) sourceTurn(ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order) (time.Duration, Order) {
+// sourceTurn tries to locate the claim's data source, and returns the result of search.turn. No
+// node takes the claim before the source is located, because it would most likely be the wrong one.
+func (o *Ownership) sourceTurn(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order,
+) (time.Duration, Order) {
 	s := o.Contention.searchOf(claim.UID, time.Now())
 	if s.phase() == locating {
 		mayLocate := true

@@ -12,13 +12,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// The caches of a node lack the volumes of other nodes. This file keeps all of them from asking the
-// API server for the source of each clone, which nearly always goes to the source's own node.
+// With --node-deployment, the caches of a node lack the PVs of other nodes. This file keeps the
+// nodes from all asking the API server where the source of each clone is, since the source's own
+// node nearly always takes the clone.
 
 const (
-	// readStep is how much longer a node waits between reads than the one before it in the order.
+	// readStep is how much longer a node waits between reads than the node ranked before it.
 	readStep = 30 * time.Second
-	// maxUnrankedStep ends the growth of the pauses of a node that has no rank.
+	// maxUnrankedStep limits the growth of the pauses of a node whose rank is unknown.
 	maxUnrankedStep = 10 * time.Minute
 )
 
@@ -69,7 +70,8 @@ func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, 
 	return s, mayRead
 }
 
-// priorityStart returns when the priority of the source's node began, if this node has located the source just now.
+// priorityStart returns the start of the period in which only the source's node may take the claim,
+// given that this node has located the source just now.
 func (s search) priorityStart(now time.Time) time.Time {
 	// After a failed attempt or a long pause, the source may be so new that its node hasn't noticed it yet.
 	sourceMayBeNew := s.lastFailure != "" || now.Sub(s.deferredAt) >= SourcePriority
@@ -79,7 +81,7 @@ func (s search) priorityStart(now time.Time) time.Time {
 	return now
 }
 
-// spreadOf returns the argument of takeRead for a claim and a node.
+// spreadOf returns a number from 0 to 1 that is a hash of the claim and the node.
 func spreadOf(claim types.UID, node string) float64 {
 	return float64(weight(claim, node)) / math.MaxUint64
 }

@@ -7,8 +7,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TopologyWarning returns what an operator should know about the topology that the driver reports for its node; nil: it
-// reports none. It returns "" if volumes can be assigned to nodes.
+// TopologyWarning returns a warning for the operator if the topology that NodeGetInfo reported is
+// unfit for --node-deployment. local is nil if it reported none. The result is "" if volumes can be
+// assigned to nodes.
 func TopologyWarning(local *csi.Topology, supported bool) string {
 	switch {
 	case !supported:
@@ -23,9 +24,9 @@ func TopologyWarning(local *csi.Topology, supported bool) string {
 	return ""
 }
 
-// capacityTopologies returns the topologies to call GetCapacity with on this node: the requisite ones that its topology
-// satisfies, or all of them if local is nil. Without a requirement it is a single nil, which stands for a call without
-// topology. It is empty if the requirement excludes the node.
+// capacityTopologies returns the topologies to call GetCapacity with on this node: the requisite ones
+// that its topology satisfies, or all of them if local is nil. Without a requirement it is a single
+// nil, which stands for a call without topology. It is empty if the requirement excludes the node.
 func capacityTopologies(requirement *csi.TopologyRequirement, local *csi.Topology) []*csi.Topology {
 	if requirement == nil {
 		return []*csi.Topology{nil}
@@ -48,7 +49,7 @@ func contains(segments, part map[string]string) bool {
 	return true
 }
 
-// hasCapacity reports whether the answer allows a volume of that size.
+// hasCapacity reports whether the response to GetCapacity allows a volume of that size.
 func hasCapacity(sizeBytes int64, answer *csi.GetCapacityResponse) bool {
 	limit := answer.GetMaximumVolumeSize()
 	return answer.GetAvailableCapacity() >= sizeBytes && (limit == nil || limit.GetValue() >= sizeBytes)
