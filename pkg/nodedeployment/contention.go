@@ -17,8 +17,7 @@ import (
 // is also called while another node has the claim, and that node may give it back too.
 const refusalMemory = time.Hour
 
-// repeatWarningAfter is the interval of the warnings that a claim does not fit. By default, events
-// expire after an hour.
+// repeatWarningAfter renews the warning that a claim does not fit. Events last an hour by default.
 const repeatWarningAfter = 20 * time.Minute
 
 // ContentionConfig describes a Contention.
@@ -83,12 +82,12 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 	}, nil
 }
 
-// Wait returns how long to wait before this node may try to become the owner of the claim. The first wait
-// for a claim follows the order, or is random if that is zero. A node that gave the claim back goes last.
+// Wait returns how long to wait before this node may try to become the owner of the claim, and
+// begins to track a claim that is new. The first wait follows the order, or is random if the order
+// is unknown. A node that gave the claim back goes last.
 func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-
 	next, ok := c.claims[uid]
 	if !ok {
 		switch r, refused := c.refusals[uid]; {
@@ -107,8 +106,7 @@ func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Durati
 	return max(0, next.due.Sub(now))
 }
 
-// endOfFirstRound returns when every node will have had a turn at a claim for which this one begins
-// to contend now.
+// endOfFirstRound returns when every node will have had its turn, if this one begins to contend now.
 func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
 	round := min(c.cfg.Base, c.cfg.Max)
 	if c.searches[uid].isSourceHere() {
@@ -138,8 +136,7 @@ func (c *Contention) lastWait(r refusal, now time.Time) time.Duration {
 	return max(afterOthers, r.notBefore.Sub(now)) + time.Duration(c.cfg.Random()*float64(afterOthers/2))
 }
 
-// gaveBack makes this node go last for the claim, and starts a backoff that doubles each time from
-// start to limit.
+// gaveBack makes this node go last for the claim, with a backoff that doubles from start to limit.
 func (c *Contention) gaveBack(uid types.UID, now time.Time, start, limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -39,9 +39,7 @@ type Peers interface {
 
 // Ownership decides which claims the sidecar of one node provisions with --node-deployment. A claim
 // belongs to its selected node. With immediate binding the scheduler selects none, so the nodes
-// contend for the claim, each trying to select itself after a wait.
-//
-// The methods may be called concurrently once the fields are set.
+// contend: each tries to select itself after a wait. Once set up, it is safe for concurrent use.
 type Ownership struct {
 	// Reader reads the objects that decisions depend on, and names this node. Required.
 	Reader *lookup.Reader
@@ -95,8 +93,7 @@ func (o *Ownership) Decide(
 	return Contend, nil
 }
 
-// Contends reports whether the nodes themselves choose one of them for the claims of the class,
-// which may be nil.
+// Contends reports whether the nodes contend for the claims of the class, which may be nil.
 func (o *Ownership) Contends(class *storagev1.StorageClass) bool {
 	if !o.ImmediateBinding || class == nil {
 		return false
@@ -188,8 +185,7 @@ func (o *Ownership) wait(
 	return o.Contention.Wait(uid, time.Now(), order)
 }
 
-// order returns the rank of this node for the claim. ready is false while the other nodes are still
-// being listed.
+// order returns the rank of this node for the claim. ready is false until the other nodes are listed.
 func (o *Ownership) order(claim types.UID, class *storagev1.StorageClass) (_ Order, ready bool) {
 	// With allowedTopologies there is no order, because a node does not know which others the class admits.
 	if o.Peers == nil || len(class.AllowedTopologies) > 0 {
@@ -238,7 +234,7 @@ func (o *Ownership) contend(
 	if err != nil {
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.Error(err, "Cannot become the owner of the PVC, trying again", "node", o.Reader.Node, "after", wait)
-		// Losing to another node is not an error. A conflict means that several updates in a row failed.
+		// Losing to another node is not an error. A conflict means that the claim kept changing.
 		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
@@ -250,8 +246,7 @@ func (o *Ownership) contend(
 	return loop.Done()
 }
 
-// selectNode writes the name of this node on the claim. It returns false if the claim is gone or
-// needs no node any more.
+// selectNode writes this node on the claim. It returns false if the claim is gone or needs no node.
 func (o *Ownership) selectNode(ctx context.Context, claim *corev1.PersistentVolumeClaim) (selected bool, err error) {
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	_, err = cluster.UpdateClaim(ctx, o.Reader.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {

@@ -31,8 +31,7 @@ const (
 )
 
 // search is what this node knows about the data source of a claim without a selected node. It lasts
-// until some node is selected. If that node can't create the volume and gives the claim back, a new
-// search begins.
+// until a node is selected. If that node fails and gives the claim back, a new search begins.
 //
 // Contention.mu guards the stored searches. The claim's worker takes a copy with searchOf, changes it
 // without the lock, because that may involve a request, and stores it with updateSearch. The event
@@ -121,8 +120,7 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	case sourceElsewhere:
 		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
 	case sourceDeclined:
-		// The first rank stays free, because it may not have been the source's node that gave the
-		// claim back.
+		// The first rank stays free, in case it wasn't the source's node that gave the claim back.
 		if isRanked := usual.Of != 0; isRanked {
 			return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1}
 		}
@@ -148,17 +146,15 @@ func (s search) isTakenBySource(now time.Time) bool {
 	return !priorityHasBegun || now.Sub(since) < SourcePriority-priorityMargin
 }
 
-// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, each
-// node does.
+// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, all do.
 func recordsEvents(usual Order) bool { return usual.Place < reportingNodes }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 }
 
-// Taken records that a node is selected for the claim. If that node has the data source and later
-// gives the claim back, this node doesn't wait for it again. After any other node, the source's
-// node keeps its priority.
+// Taken records that a node is selected for the claim. If that node has the data source and gives the
+// claim back, this one doesn't wait for it again. After any other, the source's node comes first again.
 func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 	if o.ImmediateBinding && hasSource(claim) {
 		o.Contention.noteTaken(claim.UID, time.Now())

@@ -7,9 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TopologyWarning returns a warning for the operator if the topology that NodeGetInfo reported is
-// unfit for --node-deployment. local is nil if it reported none. The result is "" if volumes can be
-// assigned to nodes.
+// TopologyWarning returns a warning for the operator if --node-deployment can't assign volumes to
+// nodes, or else "". local is the topology that NodeGetInfo reported, and is nil if there was none.
 func TopologyWarning(local *csi.Topology, supported bool) string {
 	switch {
 	case !supported:

@@ -39,8 +39,7 @@ type Index struct {
 	reads      singleflight.Group
 	expansions topology.Expansions
 
-	// mu guards the fields below. It is held while handlers are called, but not during requests to
-	// the API server.
+	// mu guards the fields below. It is held while handlers run, but not during API requests.
 	mu             sync.Mutex
 	handlers       []func(added, removed []topology.Segment)
 	table          *table
@@ -156,14 +155,14 @@ func withKeys(set map[string]bool, keys []string) map[string]bool {
 	return all
 }
 
-// hasAll reports whether labels has all the keys. It is false for nil, which means no list was read.
+// hasAll reports whether labels has all the keys. It is false for a nil set, even without keys.
 func hasAll(labels map[string]bool, keys []string) bool {
 	return labels != nil && !slices.ContainsFunc(keys, func(key string) bool { return !labels[key] })
 }
 
-// NewFixed returns an index for --node-deployment. It has only one node, whose driver reports the
-// topology local, which may be nil. The index has already synced, its segment never changes, and it
-// must not be run. For any other node, Require returns topology.ErrNodeGone.
+// NewFixed returns an index for --node-deployment. It has only one node, whose segment is the
+// topology local, or empty if that is nil. The index has already synced, its segment never changes,
+// and it must not be run. For any other node, Require returns topology.ErrNodeGone.
 func NewFixed(node string, local *csi.Topology) *Index {
 	x := newIndex(Config{})
 	segment := topology.SegmentOf(local.GetSegments())

@@ -16,9 +16,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// To save memory, the index keeps only those labels of Nodes that are topology keys of the driver.
-// This file reads further ones on demand, when the allowedTopologies of a StorageClass or the node
-// affinity of a clone's source name them.
+// The index keeps only those labels of Nodes that are topology keys of the driver. This file reads more
+// when the allowedTopologies of a StorageClass or the node affinity of a clone's source name them.
 
 const (
 	// labelsTimeout bounds the wait of one request for labels.
@@ -47,7 +46,7 @@ func (x *Index) ReadLabelsWith(client metadata.Interface) *Index {
 	return x
 }
 
-// Reaches reports whether the node can reach a volume with that affinity. An error means unknown.
+// Reaches reports whether the node can reach a volume with that affinity, or fails if it cannot tell.
 func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error) {
 	m, err := x.labeledMember(ctx, node, topology.AffinityKeys(affinity))
 	if err == nil && !m.NodeExists {

@@ -29,8 +29,8 @@ const liveTimeout = 30 * time.Second
 // listErrorInterval is the shortest time between two log lines about a list that keeps failing.
 const listErrorInterval = 30 * time.Second
 
-// Run keeps the index current by watching Nodes and CSINodes. It returns soon after ctx ends, and
-// must be called only once.
+// Run keeps the index current by watching Nodes and CSINodes. It returns soon after ctx ends, even
+// if a reflector is still running (see loop.RunUntil). It must be called only once.
 func (x *Index) Run(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	csiNodes := cache.NewReflectorWithOptions(
@@ -71,8 +71,7 @@ func (x *Index) waitForNewKeys(ctx context.Context) {
 	}
 }
 
-// watchNewKeys adds the driver's registered keys to x.watched, and returns all the label keys that
-// the next watch must keep.
+// watchNewKeys adds the driver's keys to x.watched, and returns all keys that the next watch needs.
 func (x *Index) watchNewKeys() map[string]bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -84,8 +83,7 @@ func (x *Index) watchNewKeys() map[string]bool {
 	return withKeys(x.watched, slices.Collect(maps.Keys(x.wanted)))
 }
 
-// Live reads a node's CSINode from the API server and, if that exists, the Node. A missing object
-// is not an error.
+// Live gets a node's CSINode from the API server and, if it exists, the Node. Either may be missing.
 func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) {
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
@@ -141,8 +139,7 @@ func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L]
 			var logged time.Time
 			outage.AwaitAccess(ctx, err, reader.List, func(err error) {
 				record(err)
-				// The reflector logs the error only after this wait, which may need an
-				// administrator to end it.
+				// The reflector logs the error only after this wait, which may need an admin to end.
 				if time.Since(logged) >= listErrorInterval {
 					logged = time.Now()
 					klog.FromContext(ctx).Error(err, "List failed, retrying", "resource", resource)

@@ -21,8 +21,7 @@ type objectStore[T metav1.Object] struct {
 	exists func(record) bool
 	// listed is called after a complete list.
 	listed func()
-	// trim returns a copy of an object with only the fields that set reads. The reflector calls it
-	// while it streams a list.
+	// trim copies only the fields that set reads. The reflector calls it while it streams a list.
 	trim func(T) any
 }
 

@@ -191,7 +191,7 @@ func (t *table) allTerms() *topology.Terms {
 func (t *table) termsOf(keys []string) *topology.Terms {
 	set, ok := t.sets[setID(keys)]
 	if !ok {
-		set = &keySet{} // No node has just these keys, as can happen with a hint. Nothing is cached.
+		set = &keySet{} // No CSINode has exactly these keys, so the list is not cached.
 	}
 	return t.update(&set.terms, func() map[topology.Segment]int {
 		if ok && len(t.sets) == 1 {
@@ -235,9 +235,8 @@ func (t *table) project(keys []string, selected func(labels topology.Segment) bo
 // keyless reports whether the driver is registered on some node, and has topology keys on none.
 func (t *table) keyless() bool { return len(t.sets) == 0 && t.segments[topology.Segment{}] > 0 }
 
-// update recomputes a list if it is outdated, and returns its terms. They are the same object if
-// nothing was added or removed. Otherwise they share the remaining terms with the old object, which
-// requests in flight still hold.
+// update recomputes an outdated list and returns its Terms, which are the same object if no term was
+// added or removed. A new object shares the other terms with the old one, which requests still hold.
 func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topology.Terms {
 	if l.terms != nil && l.version == t.version {
 		return l.terms

@@ -7,9 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxTerms limits how many terms the allowedTopologies of a StorageClass may expand to, including
-// duplicates. Each term is one topology segment in a CreateVolume request, and even requests with
-// fewer are too large for drivers.
+// maxTerms limits how many terms (topology segments in a CreateVolume request) a StorageClass's
+// allowedTopologies may expand to, including duplicates. Drivers reach their own limits sooner.
 const maxTerms = 20_000
 
 // expand returns the segments of a class's allowedTopologies, sorted and without duplicates. Each

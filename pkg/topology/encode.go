@@ -48,9 +48,8 @@ type encodedList struct {
 func (l *encodedList) share() float64 { return float64(len(l.bytes)) / maxEncodedBytes }
 
 // Compact returns a requirement that is the same as r on the wire. If r is long and its preferred
-// terms are a rotation of the requisite ones, as in the results of Require, the result holds both
-// as unknown protobuf fields, and its getters return nothing. Otherwise it is r itself. The terms
-// of r must never change.
+// terms are a rotation of the requisite ones, as Require builds them, the result holds both as unknown
+// protobuf fields, so its getters return nothing. Otherwise it is r. The terms of r must never change.
 func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement, error) {
 	n := len(r.GetRequisite())
 	if n < minEncoded || len(r.GetPreferred()) != n || len(r.ProtoReflect().GetUnknown()) > 0 {
@@ -71,8 +70,7 @@ func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement,
 	return compact, nil
 }
 
-// rotation returns the offset in requisite at which preferred begins, or -1 if preferred is no
-// rotation of requisite. It compares the pointers.
+// rotation returns by how much preferred is rotated from requisite, or -1. It compares pointers.
 func rotation(requisite, preferred []*csi.Topology) int {
 	first := slices.Index(requisite, preferred[0])
 	if first < 0 {

@@ -12,8 +12,8 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
-// ErrLabelsUnread is wrapped by errors about reading labels of Nodes beyond the driver's topology
-// keys, such as those in the node affinity of the volume that a clone should be placed near.
+// ErrLabelsUnread means that labels of Nodes other than the driver's topology keys could not be read.
+// They are needed, for example, to place a clone near its source, whose node affinity names them.
 var ErrLabelsUnread = errors.New("cannot read the labels of Nodes")
 
 // AffinityKeys returns the label keys of a node affinity, sorted.
@@ -55,8 +55,7 @@ func (m Member) Reaches(node string, affinity *corev1.VolumeNodeAffinity) bool {
 	return reachedFrom(affinity, node)(m.Labels.Map())
 }
 
-// reachedFrom returns a function that reports whether labels satisfy the affinity. node is empty if
-// it is not known.
+// reachedFrom returns a test of whether labels satisfy the affinity. node is empty if it is unknown.
 func reachedFrom(affinity *corev1.VolumeNodeAffinity, node string) func(labels map[string]string) bool {
 	if len(affinityTerms(affinity)) == 0 {
 		return func(map[string]string) bool { return true }
@@ -84,8 +83,7 @@ func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeL
 	return sorted
 }
 
-// toFront returns a new list that begins with the selected terms, and whether there are any. Both
-// parts keep their order.
+// toFront returns a copy with the selected terms first, in stable order, and whether there are any.
 func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) (sorted []*csi.Topology, found bool) {
 	sorted = make([]*csi.Topology, 0, len(terms))
 	var rest []*csi.Topology

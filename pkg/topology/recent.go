@@ -22,8 +22,8 @@ type result[K, V any] struct {
 	value V
 }
 
-// get returns the result for a key, from the cache or from create. Errors are not cached. The
-// content of key must never change.
+// get returns the cached result for key, or else calls create. Errors are not cached. The content
+// of key must never change.
 func (r *recent[K, V]) get(key K, same func(a, b K) bool, create func() (V, error)) (V, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// ErrNodeGone is wrapped by the error of a topology requirement whose selected node, or its CSINode, does
-// not exist. Another node must then be selected, unless the outcome of a CreateVolume call is unknown.
+// ErrNodeGone means that the node that was selected for a claim, or its CSINode, does not exist.
+// Another node must then be selected, unless the outcome of a CreateVolume call is unknown.
 var ErrNodeGone = errors.New("the selected node is gone")
 
 // Request is what a claim, its class and the flags say about the topology of a volume. Require turns it
@@ -90,8 +90,7 @@ type Facts struct {
 	// Admitted reports that the caller has already checked the nodes of Node and Terms against
 	// allowedTopologies. See Request.LabelKeys.
 	Admitted bool
-	// NodeLabels, if not nil, returns the labels of the driver's nodes, including those that
-	// Request.Near names.
+	// NodeLabels, if not nil, returns the labels of the driver's nodes, with the keys of Request.Near.
 	NodeLabels func() []Segment
 }
 
@@ -166,8 +165,7 @@ func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
 	return terms.requirement(first), nil
 }
 
-// adviseLabels returns the end of an error about allowedTopologies that name other keys than those
-// of the driver.
+// adviseLabels returns advice to append to an error if allowedTopologies name keys the driver lacks.
 func adviseLabels(r Request, f Facts) string {
 	if r.KeepNodeTopology || len(otherKeys(r.AllowedTopologies, f.Keys)) == 0 {
 		return ""
@@ -175,8 +173,7 @@ func adviseLabels(r Request, f Facts) string {
 	return "; to check allowedTopologies against the labels of the node, set --keep-node-topology"
 }
 
-// requisite returns the terms of the requirement. They are empty only if allowedTopologies expand
-// to no segment.
+// requisite returns the required terms. They are empty only if allowedTopologies expand to nothing.
 func requisite(r Request, f Facts) (*Terms, error) {
 	if len(r.AllowedTopologies) > 0 && (isEmptyTopology(r.AllowedTopologies) || !r.NeedsTerms()) {
 		return f.Expansions.terms(r.AllowedTopologies)
@@ -244,17 +241,15 @@ func describe(allowed []corev1.TopologySelectorTerm) string {
 	return "[" + strings.Join(texts, " ") + "]"
 }
 
-// spread returns which of n terms is the first preferred one for a claim. Claims of one StatefulSet
-// get successive terms by their ordinal, and the claims of one replica the same term. uid is used
-// if name is empty.
+// spread returns which of n terms a claim prefers first. The claims of a StatefulSet get successive
+// terms by their ordinal, and those of one replica get the same. uid is used if name is empty.
 func spread(name, uid string, n int) int {
 	hash, ordinal := spreadKey(name, uid)
-	// The addition must wrap around at 32 bits, as it does in external-provisioner.
+	// The addition must wrap around at 32 bits, as it does in kubernetes-csi/external-provisioner.
 	return int((hash + ordinal) % uint32(n)) //nolint:gosec // n is the length of a list
 }
 
-// spreadKey splits the name of a claim, <template>-<set>-<ordinal>, into the hash of the set and
-// the ordinal.
+// spreadKey splits a claim's name, <template>-<set>-<ordinal>, into the set's hash and the ordinal.
 func spreadKey(name, uid string) (hash, ordinal uint32) {
 	if name == "" {
 		return fnv1(uid), 0

@@ -7,9 +7,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Terms is the list of topology segments from which the requirements of CreateVolume requests are
-// built. It is sorted, has no duplicates and is immutable, so that requests can share it. A nil
-// Terms is empty. It is safe for concurrent use.
+// Terms is the sorted list of distinct topology segments from which the requirements of CreateVolume
+// are built. It is immutable and safe for concurrent use, so requests share it. A nil Terms is empty.
 type Terms struct {
 	segments []Segment
 	// ring has the CSI topologies of all segments twice, so that each rotation is a subslice of it.

@@ -44,11 +44,10 @@ type Classes interface {
 	OnClass(handler cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 }
 
-// Config describes a Controller. Driver, Segments, Classes, Objects and the durations are required.
+// Config describes a Controller. Driver, Segments, Classes and Objects are required, and the three
+// durations must be above zero.
 type Config struct {
-	// Driver returns the capacities.
-	Driver Driver
-	// Segments are the topology segments of the driver.
+	Driver   Driver
 	Segments Segments
 	// Classes are the StorageClasses of the cluster. The caller runs this cache.
 	Classes Classes
@@ -56,15 +55,13 @@ type Config struct {
 	Objects *Objects
 	// Owner becomes the controlling owner of each object. If it is nil, owners are left unchanged.
 	Owner *metav1.OwnerReference
-	// FindOwner looks Owner up again, because a pod can outlive its workload. If it is nil, Owner
-	// never changes.
+	// FindOwner, if not nil, looks Owner up again, because a pod can outlive its workload.
 	FindOwner func(ctx context.Context) (*metav1.OwnerReference, error)
 	// PollInterval is how often each capacity is read again (--capacity-poll-interval).
 	PollInterval time.Duration
 	// Threads is the number of workers (--capacity-threads). If it is zero, nothing is processed.
 	Threads int
-	// ForImmediateBinding also publishes for classes with binding mode Immediate
-	// (--capacity-for-immediate-binding).
+	// ForImmediateBinding includes classes that bind immediately (--capacity-for-immediate-binding).
 	ForImmediateBinding bool
 	// RespectAllowedTopologies publishes nothing for the segments that the allowedTopologies of a
 	// class exclude (--capacity-respect-allowed-topologies).
@@ -87,8 +84,8 @@ type Config struct {
 // queueName is the name of the queue in metrics and logs.
 const queueName = "csistoragecapacity"
 
-// Controller keeps one CSIStorageCapacity object up to date for each pair of StorageClass and topology
-// segment. A pair is due when its object needs work. The methods may be called concurrently.
+// Controller keeps a CSIStorageCapacity object up to date for each pair of eligible StorageClass
+// and topology segment. A pair is due when it needs work. The methods may be called concurrently.
 type Controller struct {
 	cfg    Config
 	client storageclient.CSIStorageCapacityInterface
@@ -138,8 +135,7 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
-// change calls f with the state locked, then adds the pairs that are due to the queue and updates
-// the metrics.
+// change calls f with the state locked, then queues the pairs that are due and updates the metrics.
 func (c *Controller) change(f func(s *state)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,9 +164,9 @@ func (c *Controller) CreateFailed(class string) {
 	c.change(func(s *state) { s.refreshClass(class) })
 }
 
-// Run publishes capacities until stop ends. It then cancels calls to the driver at once, and writes
-// after writeGrace, and leaves the objects in place. Nothing is written or deleted before the
-// caches of segments, classes and objects have synced. Run must be called only once.
+// Run publishes capacities until stop ends, and returns soon after, leaving the objects in place. Calls
+// to the driver are then canceled at once, while writes get writeGrace to finish. Nothing is written or
+// deleted before the caches of segments, classes and objects have synced. Call Run only once.
 func (c *Controller) Run(stop, work context.Context) error {
 	classesSynced, err := c.cfg.Classes.OnClass(c.classChanged)
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package capacity publishes a CSIStorageCapacity object for each pair of topology segment and eligible
-// StorageClass, so that the scheduler knows where the driver has capacity. It changes only objects that
-// have both its driver and its managed-by label, and writes an object only if it differs from what
-// GetCapacity returns. "Storage capacity" in docs/topology-and-capacity.md describes the feature.
+// StorageClass, so that the scheduler knows where GetCapacity reports free space. It changes only
+// objects that have both its driver and its managed-by label, and updates one only if its capacity or
+// owner is outdated. "Storage capacity" in docs/topology-and-capacity.md describes the feature.
 //
 // # The ordinary path
 //

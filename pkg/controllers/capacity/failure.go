@@ -24,8 +24,7 @@ const (
 	// warnAfter is how long a failure to publish capacity must last before the StorageClass gets a
 	// Warning event, if the error is of a kind that is usually temporary.
 	warnAfter = 30 * time.Second
-	// warnAgainAfter keeps the Warning alive while the failures last. The API server drops an event
-	// after an hour.
+	// warnAgainAfter renews the Warning while the failures last, since events expire after an hour.
 	warnAgainAfter = 30 * time.Minute
 )
 
@@ -40,8 +39,7 @@ type warning struct {
 // warn records one Warning on a class whose capacity can't be published. The scheduler tells a pod
 // only that no node has enough storage, and without a selected node the claim gets no event of ours.
 //
-// The message names no segment, so that the instances of all nodes share one event. The log has
-// each segment.
+// Only the log names the segment, so that the instances of all nodes share one event.
 func (c *Controller) warn(class *storagev1.StorageClass, step string, err error) {
 	if c.cfg.Recorder == nil || class == nil {
 		return
@@ -94,8 +92,7 @@ func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.Informer
 	}
 }
 
-// callFailed reports an error of GetCapacity. It returns nil if the call is not to be retried
-// before the next poll.
+// callFailed reports an error of GetCapacity. It returns nil if a retry can wait for the next poll.
 func (c *Controller) callFailed(ctx context.Context, key Key, class *storagev1.StorageClass, err error) error {
 	if outcome.Code(err) == codes.Unimplemented {
 		c.logUnimplemented.Do(func() {
@@ -122,6 +119,6 @@ func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, failed
 	return nil
 }
 
-// isRefusal reports whether the driver has rejected the call, as opposed to being busy or absent,
-// which is no fault of the class.
+// isRefusal reports whether the driver has rejected the call with a final error, as opposed to
+// being busy or absent, which is no fault of the class.
 func isRefusal(err error) bool { return outcome.OfCreate(err, false) == outcome.Failed }

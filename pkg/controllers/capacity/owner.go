@@ -11,7 +11,7 @@ import (
 
 const (
 	// ownerInterval is the shortest time between two lookups of the workload that owns the
-	// CSIStorageCapacity objects, and with which the garbage collector deletes them.
+	// CSIStorageCapacity objects. The garbage collector deletes them along with that workload.
 	ownerInterval = 10 * time.Second
 	// ownerTimeout is how long a lookup may hold up a worker.
 	ownerTimeout = 3 * time.Second

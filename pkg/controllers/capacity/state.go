@@ -85,8 +85,7 @@ type pair struct {
 // object is the newest known version of a CSIStorageCapacity object. It is read-only.
 type object struct {
 	*storagev1.CSIStorageCapacity
-	// expires is when the response to a write is no longer trusted. It is zero if the watch has
-	// shown this version.
+	// expires is zero once the watch has shown this version. See ownWriteTTL.
 	expires time.Time
 }
 
@@ -290,8 +289,7 @@ func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Tim
 		if p.key == key {
 			hadObject := p.current() != nil
 			p.objects[p.indexOf(observed.UID)] = object{observed, expires}
-			// A deletion in the foreground begins with an update, and the object counts as missing
-			// from then on.
+			// Foreground deletion begins with an update, after which the object counts as missing.
 			lost := hadObject && p.current() == nil
 			s.changed(p, lost || len(p.surplus()) > 0)
 			return
@@ -305,8 +303,8 @@ func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Tim
 	s.changed(p, len(p.surplus()) > 0)
 }
 
-// forget removes an object that was deleted or is no longer ours. A pair that lost its current
-// object becomes due.
+// forget removes an object that was deleted or is no longer ours. A pair that thereby loses its
+// current object becomes due.
 func (s *state) forget(uid types.UID) {
 	p := s.byUID[uid]
 	if p == nil {

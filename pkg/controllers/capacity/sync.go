@@ -22,7 +22,7 @@ import (
 const writeGrace = time.Second
 
 // process is the workqueue's handler. It updates the object for one pair of StorageClass and
-// topology segment, if the pair has changed or its poll interval has elapsed.
+// topology segment, if a poll or a retry is due or an event has asked for a refresh.
 func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	begun := time.Now()
 	if next, due := c.begin(key, begun); !due {
@@ -46,9 +46,8 @@ func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	return next
 }
 
-// begin reports whether the object for the key's StorageClass and segment must be refreshed now. If
-// not, next tells the queue when to bring the key back: after the rest of its wait, or never if
-// there is nothing to publish or delete.
+// begin reports whether the pair must be refreshed now. If not, next tells the queue when to bring
+// the key back: after the rest of its wait, or never if there is nothing to publish or delete.
 func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) {
 	var wait time.Duration
 	var needed bool
@@ -79,8 +78,7 @@ func (c *Controller) view(key Key) view {
 	return v
 }
 
-// publish reads the capacity of a pair from the driver and writes it to the API server, unless
-// driverCtx has ended by then.
+// publish gets a pair's capacity from the driver and, unless driverCtx has ended by then, writes it.
 func (c *Controller) publish(driverCtx, writeCtx context.Context, key Key) error {
 	class := c.cfg.Classes.Class(key.Class)
 	if class == nil || !eligible(class, c.id.driver, c.cfg.ForImmediateBinding) {
@@ -166,8 +164,7 @@ func (c *Controller) delete(ctx context.Context, object *storagev1.CSIStorageCap
 	return nil
 }
 
-// deleteObject deletes an object, but not one that was created later with the same name. It returns
-// nil if the object is gone.
+// deleteObject deletes an object, but not a later one of the same name. It returns nil if it is gone.
 func deleteObject(
 	ctx context.Context, client storageclient.CSIStorageCapacityInterface, object *storagev1.CSIStorageCapacity,
 ) error {

@@ -72,7 +72,7 @@ type Config struct {
 	Spread time.Duration
 }
 
-// Controller removes the finalizer from a deleted source PVC once no clone needs that PVC.
+// Controller removes the finalizer from a source PVC that is being deleted, once no clone needs it.
 type Controller struct {
 	cfg   Config
 	users protection.Users
@@ -112,8 +112,8 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// changed queues a claim that waits for the removal of its finalizer. If the claim was a pending
-// clone and is now bound, being deleted or gone, it queues the clone's source too.
+// changed queues a claim that waits for the removal of its finalizer. If a pending clone is now bound,
+// being deleted or gone, it also queues the clone's source, provided that the source waits too.
 func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
 	if after != nil && protected(after) {
 		c.enqueue(types.NamespacedName{Namespace: after.Namespace, Name: after.Name})

@@ -71,8 +71,7 @@ type Config struct {
 	// It defaults to five minutes.
 	VolumeGrace time.Duration
 	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay
-	// is over. The delay of its StorageClass applies only if Cache has the Class method of
-	// *cluster.Informers.
+	// is over. Its StorageClass counts only if Cache has the Class method of *cluster.Informers.
 	DeleteDelay time.Duration
 }
 
@@ -149,9 +148,8 @@ func (c *Controller) onPV(old, current *corev1.PersistentVolume) {
 	}
 }
 
-// Run cleans up until stop ends. The cleanup of the current object may continue until work ends.
-// Only one instance may run for all nodes. Run may be called again after it has returned, and then
-// starts from the beginning.
+// Run cleans up until stop ends, and may finish the current object until work ends. Only one instance
+// may run for all nodes. If Run is called again after it has returned, it starts from the beginning.
 func (c *Controller) Run(stop, work context.Context) error {
 	if err := c.registerHandlers(); err != nil {
 		return fmt.Errorf("nodecleanup: %w", err)

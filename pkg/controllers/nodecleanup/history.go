@@ -24,6 +24,7 @@ const (
 
 // history is what the earlier rounds of checks have found out about the node of one candidate.
 type history struct {
+	// state is serving if the node exists and runs the driver, or if that is not known.
 	state nodeState
 	// since is when the node was first found in that state. It is zero while the state is serving.
 	since time.Time
@@ -67,8 +68,7 @@ func (h *history) record(state nodeState, err error, now time.Time, interval tim
 	return now.Sub(h.since)
 }
 
-// histories has the candidates of the last round. A claim that gets another selected node is a new
-// candidate.
+// histories has the last round's candidates. A claim with another selected node is a new candidate.
 type histories map[candidate]*history
 
 // due returns the history of a candidate whose node must be read in this round. It returns nil if

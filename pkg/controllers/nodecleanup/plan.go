@@ -34,8 +34,7 @@ func selectedNode(claim *corev1.PersistentVolumeClaim, n names) string {
 type nodeState int
 
 const (
-	// serving means that the Node exists and its CSINode has the driver. It is also the state of a
-	// node that could not be read.
+	// serving means that the Node exists and its CSINode has the driver, or that a read has failed.
 	serving nodeState = iota
 	// driverless means that the Node exists and its CSINode does not have the driver.
 	driverless

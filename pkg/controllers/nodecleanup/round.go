@@ -78,8 +78,8 @@ func snapshot[T any](c *Controller, objects map[types.UID]T) []T {
 	return slices.Collect(maps.Values(objects))
 }
 
-// confirmed returns the state of a candidate's node, if that state has lasted for the grace period
-// and a second read confirms it. It returns serving if there is nothing to do now.
+// confirmed returns the state of a candidate's node, if it has lasted for the grace period and a second
+// read confirms it. It returns serving if there is nothing to do now, or with the error of a read.
 func (r *round) confirmed(
 	key candidate, grace time.Duration, read func(*nodeReader) (nodeState, error),
 ) (nodeState, error) {
@@ -101,8 +101,7 @@ func (r *round) confirmed(
 	return state, nil
 }
 
-// claim removes the selected node from a claim if that node is lost. It returns the errors of
-// reading nodes, and logs all others.
+// claim removes a lost node from a claim. It returns errors of reading nodes, and logs all others.
 func (r *round) claim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	node := selectedNode(claim, r.names)
 	state, err := r.confirmed(candidate{uid: claim.UID, node: node}, r.cfg.ClaimGrace,
@@ -117,8 +116,7 @@ func (r *round) claim(ctx context.Context, claim *corev1.PersistentVolumeClaim) 
 	return nil
 }
 
-// removeSelectedNode removes the selected node from the claim, unless the claim has changed, and
-// records an event.
+// removeSelectedNode removes node from the claim, if it still waits for it, and records an event.
 func (c *Controller) removeSelectedNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string, state nodeState,
 ) error {
@@ -152,8 +150,7 @@ func (c *Controller) removeSelectedNode(
 	return nil
 }
 
-// pv removes a PersistentVolume if all its nodes are gone. It returns the errors of reading nodes,
-// and logs all others.
+// pv removes a PV whose nodes are all gone. It returns errors of reading nodes, and logs all others.
 func (r *round) pv(ctx context.Context, found releasedPV) error {
 	pv := found.pv
 	ctx = pvlog.NewContext(ctx, pv, handleOf(pv))

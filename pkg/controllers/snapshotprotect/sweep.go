@@ -64,7 +64,7 @@ func (c *Controller) sweep(stop, work context.Context) error {
 	return failures.Err()
 }
 
-// candidates lists the candidates. If the list fails, it also returns those that it found until then.
+// candidates lists the snapshots. If that fails, it still returns the candidates that it has found.
 func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 	var found []candidate
 	err := eachSnapshot(ctx, c.cfg.Snapshots, func(snapshot *metav1.ObjectMeta) {
@@ -131,7 +131,7 @@ func (u usage) add(claim *corev1.PersistentVolumeClaim, grants source.Grants) {
 	user, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
 	switch _, known := u[key]; {
 	case key == "", claim.DeletionTimestamp != nil:
-		// The claim has no source, or is being deleted, in which case knownInUse decides.
+		// A claim that is being deleted holds its source at most for a time, which knownInUse decides.
 	case user != nil:
 		u[key] = nil
 	case err != nil && !known:

@@ -24,8 +24,7 @@ type Object struct {
 	// Node is what Sweeper.NodeLabel returns for the object's node.
 	Node string
 	// Key identifies the counter of misses. Objects with the same key are deleted in the same sweep.
-	Key string
-	// Delete deletes the object from the API server.
+	Key    string
 	Delete func(context.Context) error
 }
 
@@ -63,8 +62,8 @@ func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.
 // Reset forgets all misses.
 func (s *Sweeper) Reset() { s.misses = nil }
 
-// Sweep deletes the objects whose node has been missing in minMisses sweeps, and deletes none if the
-// nodes cannot be listed. After stop has ended, a deletion in progress may continue until work ends.
+// Sweep deletes the objects whose node minMisses sweeps in a row have missed, and none if the nodes
+// cannot be listed. After stop has ended, a deletion in progress may continue until work ends.
 func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
 	exists, err := s.listNodes(stop)
 	if err != nil {

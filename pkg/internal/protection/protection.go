@@ -22,7 +22,7 @@ import (
 )
 
 // Hold says why a PVC or VolumeSnapshot that is the data source of a new volume must keep its
-// finalizer. The zero value means that the finalizer may be removed.
+// finalizer. The zero value means that nothing holds the source.
 type Hold struct {
 	// Claim is a claim that waits for a volume from the source. It holds the source without a time limit.
 	Claim *corev1.PersistentVolumeClaim
