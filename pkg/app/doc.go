@@ -20,8 +20,8 @@
 // it returns, so stop the driver's server last. Several sidecars may run in one process, for
 // different drivers.
 //
-// The pod needs what the sidecar's container would: the rights of deploy/kubernetes, and the
-// variables NODE_NAME for node deployment, and POD_NAME and NAMESPACE for storage capacity.
+// The pod needs what the sidecar's container would: the permissions in deploy/kubernetes, and
+// the variables NODE_NAME for node deployment, and POD_NAME and NAMESPACE for storage capacity.
 //
 // Build with -tags=grpcnotrace. Without it gRPC imports html/template, and the binary is much larger.
 //

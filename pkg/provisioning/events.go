@@ -26,8 +26,8 @@ type Event struct {
 	// BeginsAttempt marks the start of an attempt. With --quiet-events, only the first such event
 	// of a claim is recorded.
 	BeginsAttempt bool
-	// Secondary marks a Warning that accompanies an attempt, rather than being its result. With
-	// --quiet-events, repeats of such Warnings are tracked separately from failures.
+	// Secondary marks a Warning other than the failure of a provisioning attempt. With --quiet-events,
+	// the two kinds are compared separately, so that alternating ones still count as repeats.
 	Secondary bool
 }
 

@@ -36,13 +36,18 @@ const (
 	// but has to wait, for example for a permission or for somebody to pick a volume.
 	ReasonRebind FailureReason = "NotRebound"
 
-	// ReasonInvalid and the next five reasons classify the errors of CreateVolume (see reasonOfCode).
-	ReasonInvalid     FailureReason = "InvalidRequest"
-	ReasonNoCapacity  FailureReason = "NoCapacity"
-	ReasonBusy        FailureReason = "Busy"
-	ReasonDeadline    FailureReason = "Deadline"
+	// ReasonInvalid means that the driver rejected the CreateVolume request as invalid.
+	ReasonInvalid FailureReason = "InvalidRequest"
+	// ReasonNoCapacity means that a quota is exceeded, or that the storage system is full.
+	ReasonNoCapacity FailureReason = "NoCapacity"
+	// ReasonBusy means that the driver is already working on the volume or its source.
+	ReasonBusy FailureReason = "Busy"
+	// ReasonDeadline means that the call timed out or was canceled.
+	ReasonDeadline FailureReason = "Deadline"
+	// ReasonUnavailable means that the driver or its storage system is unreachable.
 	ReasonUnavailable FailureReason = "DriverUnavailable"
-	ReasonDriver      FailureReason = "DriverError"
+	// ReasonDriver means that the driver returned any other error.
+	ReasonDriver FailureReason = "DriverError"
 
 	// ReasonBadVolume means that the driver returned a volume that cannot be used.
 	ReasonBadVolume FailureReason = "BadVolume"
