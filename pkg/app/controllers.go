@@ -172,7 +172,7 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 		return nil, fmt.Errorf("storage capacity: %w", err)
 	}
 
-	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // an index of a cache has no context
+	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // Indexers take no context.
 		Client:     b.clients.Capacity,
 		DriverName: b.settings.Driver,
 		Namespace:  env.Namespace,

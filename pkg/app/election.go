@@ -20,7 +20,7 @@ import (
 // Lease is acquired only later, by runAsLeader.
 func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error) {
 	if !b.options.Election.Enabled {
-		return nil, nil //nolint:nilnil // there is no election
+		return nil, nil //nolint:nilnil // There is no election.
 	}
 	leader, err := b.newLeader()
 	if err != nil {

@@ -30,7 +30,7 @@ const (
 // ownership returns what decides which PVCs this node provisions, or nil without --node-deployment.
 func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (provisioner.Ownership, error) {
 	if !b.options.Node.Enabled {
-		return nil, nil //nolint:nilnil // central mode
+		return nil, nil //nolint:nilnil // A central sidecar needs none.
 	}
 	logger := klog.FromContext(ctx)
 	node := b.driver.Identity().Node
@@ -48,7 +48,7 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 
 	// With immediate binding, no scheduler selects a node, so the nodes compete for each PVC. The
 	// list of nodes that run the driver lets them take turns.
-	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // nothing runs yet
+	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // Nothing runs yet.
 	if err != nil {
 		return nil, err
 	}

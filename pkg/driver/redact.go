@@ -311,7 +311,7 @@ func backslash(text []byte) (value []byte, length int) {
 		case multibyte:
 			return utf8.AppendRune(nil, char), len(escape) - len(rest)
 		default:
-			return []byte{byte(char)}, len(escape) - len(rest) //nolint:gosec // one byte
+			return []byte{byte(char)}, len(escape) - len(rest) //nolint:gosec // The value fits in a byte.
 		}
 	}
 	return nil, 0
@@ -320,7 +320,7 @@ func backslash(text []byte) (value []byte, length int) {
 // percent decodes escapes in the path of a URL.
 func percent(text []byte) (value []byte, length int) {
 	if char, ok := hexAfter("%", string(text[:min(len(text), 3)]), 2); ok {
-		return []byte{byte(char)}, 3 //nolint:gosec // two digits
+		return []byte{byte(char)}, 3 //nolint:gosec // Two hex digits fit in a byte.
 	}
 	return nil, 0
 }

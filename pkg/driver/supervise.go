@@ -60,7 +60,7 @@ func (d *Driver) Supervise(ctx context.Context) error {
 	for d.link.awaitLoss(ctx) {
 		if err := d.reconnect(ctx); err != nil {
 			if ctx.Err() != nil {
-				return nil //nolint:nilerr // the caller ended the wait
+				return nil //nolint:nilerr // The caller has ended the wait.
 			}
 			return err
 		}

@@ -98,7 +98,7 @@ func hint(reason error) string {
 
 // isTemporary reports whether the gRPC code of err means that the same call may succeed later.
 func isTemporary(err error) bool {
-	switch status.Code(err) { //nolint:exhaustive // all others are permanent
+	switch status.Code(err) { //nolint:exhaustive // All other codes are permanent.
 	case codes.Unavailable, codes.Aborted, codes.ResourceExhausted, codes.DeadlineExceeded:
 		return true
 	default:

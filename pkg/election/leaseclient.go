@@ -99,7 +99,7 @@ func (c *leaseClient) get(ctx context.Context) (*coordinationv1.Lease, error) {
 		return leases.Get(ctx, c.name, metav1.GetOptions{})
 	})
 	if apierrors.IsNotFound(err) {
-		return nil, nil //nolint:nilnil // see above
+		return nil, nil //nolint:nilnil // The Lease does not exist.
 	}
 	return lease, err
 }

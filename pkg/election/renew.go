@@ -17,7 +17,7 @@ func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) (err er
 		lease, err = l.renewOnce(ctx, lease)
 		switch {
 		case ctx.Err() != nil:
-			return nil //nolint:nilerr // the caller has ended the renewal
+			return nil //nolint:nilerr // The caller has ended the renewal.
 		case !time.Now().Before(l.heldUntil()):
 			return fmt.Errorf("%w: not renewed for %s", ErrLeaseLost, l.cfg.LeaseDuration)
 		case err != nil:

@@ -137,7 +137,7 @@ func (s *standby) spread(ctx context.Context) bool {
 		return true
 	}
 
-	waited := time.After(rand.N(s.cfg.Spread)) //nolint:gosec // not for security
+	waited := time.After(rand.N(s.cfg.Spread)) //nolint:gosec // Security does not depend on this number.
 	for {
 		o := s.observer.get()
 		if o.watched && o.taken() {
@@ -237,14 +237,14 @@ func (s *standby) watch(ctx context.Context) {
 
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause/2 + rand.N(pause)): //nolint:gosec // not for security
+		case <-time.After(pause/2 + rand.N(pause)): //nolint:gosec // Security does not depend on this number.
 		}
 	}
 }
 
 // watchOnce watches the lease until the watch ends. The first event has the current lease.
 func (s *standby) watchOnce(ctx context.Context) error {
-	timeout := int64(watchSeconds + rand.IntN(watchSeconds)) //nolint:gosec // not for security
+	timeout := int64(watchSeconds + rand.IntN(watchSeconds)) //nolint:gosec // Security does not depend on this number.
 	w, err := s.cfg.Leases.Leases(s.cfg.Namespace).Watch(ctx, metav1.ListOptions{
 		FieldSelector:  fields.OneTermEqualSelector(metav1.ObjectNameField, s.name).String(),
 		TimeoutSeconds: &timeout,

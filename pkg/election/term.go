@@ -124,7 +124,9 @@ func (l *Leader) lead(
 
 // waitFor returns the result of the leader's work. If the work is still running abandonAfter after
 // calls has ended, returned is false, and the Lease must not be released.
-func waitFor(stop, calls context.Context, result <-chan error) (err error, returned bool) { //nolint:revive // see above
+//
+//nolint:revive // The error is a value that the wait yields, so it comes before the flag.
+func waitFor(stop, calls context.Context, result <-chan error) (err error, returned bool) {
 	select {
 	case err := <-result:
 		return err, true
@@ -181,7 +183,7 @@ func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordi
 	}
 	spec.HolderIdentity = &l.cfg.Identity
 	spec.RenewTime = &metav1.MicroTime{Time: now}
-	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // some seconds
+	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // The duration is far below the limit.
 
 	if next.Labels == nil {
 		next.Labels = map[string]string{}

@@ -57,7 +57,7 @@ func (r *componentRecorder) Eventf(object runtime.Object, eventType, reason, for
 
 // AnnotatedEventf is Eventf with annotations on the event.
 //
-//nolint:revive // record.EventRecorder has these arguments
+//nolint:revive // The arguments are those of record.EventRecorder.
 func (r *componentRecorder) AnnotatedEventf(
 	object runtime.Object, annotations map[string]string, eventType, reason, format string, args ...any,
 ) {

@@ -174,7 +174,7 @@ func named(name string) metav1.ListOptions {
 // found takes the results of a Get, and turns a NotFound error into a nil object without an error.
 func found[T any](object *T, err error) (*T, error) {
 	if apierrors.IsNotFound(err) {
-		return nil, nil //nolint:nilnil // nil means that the object does not exist
+		return nil, nil //nolint:nilnil // The object does not exist.
 	}
 	if err != nil {
 		return nil, err

@@ -89,7 +89,7 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 // would lose the key or end the process.
 func (l *Loop[K]) flowOf(key K) (flow Flow) {
 	if l.cfg.Flow != nil {
-		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) }) //nolint:forbidigo // a workqueue passes no context
+		GuardFunc(context.Background(), l.cfg.Name, func() { flow = l.cfg.Flow(key) }) //nolint:forbidigo // A workqueue passes no context.
 	}
 	return flow
 }

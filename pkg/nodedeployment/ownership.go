@@ -112,7 +112,7 @@ func (o *Ownership) reachable(
 	}
 	translated, err := r.Settings.TranslateClass(class, r.Translator)
 	if err != nil {
-		return nil //nolint:nilerr // the owner reports the error
+		return nil //nolint:nilerr // The node that takes the claim reports the error.
 	}
 	_, err = r.Topologies.Require(ctx,
 		r.Settings.TopologyRequest(claim, translated, provisioning.Placement{Node: r.Node}))
@@ -286,7 +286,7 @@ func (o *Ownership) checkCapacity(
 	request, err := provisioning.CapacityRequest(facts, o.Reader.Settings)
 	size := request.GetCapacityRange().GetRequiredBytes()
 	if err != nil || size == 0 {
-		return nil //nolint:nilerr // the owner reports the error
+		return nil //nolint:nilerr // The node that takes the claim reports the error.
 	}
 
 	shortage := errors.New("the topology requirement excludes the node")

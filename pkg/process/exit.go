@@ -54,7 +54,7 @@ const maxTermination = 4096
 // WriteTermination writes the termination message, truncated to 4 KiB, to the file at path. It
 // doesn't create the file, because the file exists in every container.
 func WriteTermination(path, message string) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0) //nolint:gosec // the path is a constant outside of tests
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0) //nolint:gosec // Only tests change the path.
 	if err == nil {
 		_, err = file.WriteString(text.Cut(message, maxTermination))
 		err = errors.Join(err, file.Close())

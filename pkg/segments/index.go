@@ -110,7 +110,7 @@ func (x *Index) AddHandler(changed func(added, removed []topology.Segment)) {
 
 // guard calls f and recovers from a panic, so that one object or handler doesn't affect the others.
 func guard(f func()) {
-	loop.GuardFunc(context.Background(), component, f) //nolint:forbidigo // a reflector's store has no context
+	loop.GuardFunc(context.Background(), component, f) //nolint:forbidigo // A reflector's store has no context.
 }
 
 // change locks the index and calls f, which changes the table. Once the initial lists are complete,

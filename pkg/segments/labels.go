@@ -123,7 +123,7 @@ func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
 			labels[key] = value
 		}
 	}
-	x.change(func() { //nolint:contextcheck // the handlers take no context
+	x.change(func() { //nolint:contextcheck // The handlers take no context.
 		x.table.setNode(own.name, true, topology.SegmentOf(labels))
 	})
 	return nil

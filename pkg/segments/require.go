@@ -143,7 +143,7 @@ func (x *Index) member(ctx context.Context, node string) (topology.Member, error
 	if ctx.Err() != nil {
 		return m, fmt.Errorf("read node %q: %w", node, context.Cause(ctx))
 	}
-	return live.(topology.Member), err //nolint:forcetypeassert // see above
+	return live.(topology.Member), err //nolint:forcetypeassert // The function above returns this type.
 }
 
 // hinted derives the facts about a node that is gone or unusable from a hint, which is the segment

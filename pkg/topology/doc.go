@@ -1,6 +1,7 @@
-// Package topology computes where a volume may be accessible from: the segments of nodes, the accessibility requirement of a
-// CreateVolume request and the node affinity of a PersistentVolume. It does no I/O, keeps no state about claims and never changes its
-// input. The order of its results depends only on the input.
+// Package topology computes where a volume may be accessible from: the segments of nodes, the
+// accessibility requirement of a CreateVolume request, and the node affinity of a PersistentVolume.
+// It does no I/O, keeps no state about claims and never changes its input. The order of its results
+// depends only on the input.
 //
 // A segment is a set of topology keys with their values, such as a region and a zone. In a requirement,
 // each segment is called a term. docs/reference/topology.md says what the driver is told in each case.

@@ -246,7 +246,7 @@ func describe(allowed []corev1.TopologySelectorTerm) string {
 func spread(name, uid string, n int) int {
 	hash, ordinal := spreadKey(name, uid)
 	// The addition must wrap around at 32 bits, as it does in kubernetes-csi/external-provisioner.
-	return int((hash + ordinal) % uint32(n)) //nolint:gosec // n is the length of a list
+	return int((hash + ordinal) % uint32(n)) //nolint:gosec // The length of a list fits in 32 bits.
 }
 
 // spreadKey splits a claim's name, <template>-<set>-<ordinal>, into the set's hash and the ordinal.

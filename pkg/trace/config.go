@@ -71,7 +71,7 @@ func ParseHeaders(text string) (map[string]string, error) {
 		headers[key] = value
 	}
 	if len(headers) == 0 {
-		return nil, nil //nolint:nilnil // no headers
+		return nil, nil //nolint:nilnil // There are no headers.
 	}
 	return headers, nil
 }

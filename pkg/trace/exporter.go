@@ -95,9 +95,9 @@ func dial(cfg Config) (*grpc.ClientConn, error) {
 // readCAFile returns the CA certificates in file. Without a file it returns nil, to use the system's.
 func readCAFile(file string) (*x509.CertPool, error) {
 	if file == "" {
-		return nil, nil //nolint:nilnil // see above
+		return nil, nil //nolint:nilnil // A nil pool stands for that of the system.
 	}
-	text, err := os.ReadFile(file) //nolint:gosec // the file is named in the configuration
+	text, err := os.ReadFile(file) //nolint:gosec // The operator has configured this path.
 	if err != nil {
 		return nil, fmt.Errorf("read the CA certificates for the collector: %w", err)
 	}

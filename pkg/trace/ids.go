@@ -33,8 +33,8 @@ func (ids) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
 	uid, _ := ctx.Value(uidKey{}).(string)
 	id := traceID(uid)
 	for !id.IsValid() {
-		binary.NativeEndian.PutUint64(id[:8], rand.Uint64()) //nolint:gosec // not for security
-		binary.NativeEndian.PutUint64(id[8:], rand.Uint64()) //nolint:gosec // not for security
+		binary.NativeEndian.PutUint64(id[:8], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
+		binary.NativeEndian.PutUint64(id[8:], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
 	}
 	return id, ids{}.NewSpanID(ctx, id)
 }
@@ -43,7 +43,7 @@ func (ids) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
 func (ids) NewSpanID(context.Context, oteltrace.TraceID) oteltrace.SpanID {
 	var id oteltrace.SpanID
 	for !id.IsValid() {
-		binary.NativeEndian.PutUint64(id[:], rand.Uint64()) //nolint:gosec // not for security
+		binary.NativeEndian.PutUint64(id[:], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
 	}
 	return id
 }

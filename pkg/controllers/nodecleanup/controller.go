@@ -53,7 +53,7 @@ type Config struct {
 	// Cache must have synced before Run is called.
 	Cache Cache
 	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs
-	// a rate limiter of its own, so that the clean-up of many nodes does not delay provisioning.
+	// a rate limiter of its own, so that the cleanup of many nodes does not delay provisioning.
 	Client kubernetes.Interface
 	// Recorder writes events on claims and PersistentVolumes.
 	Recorder record.EventRecorder

@@ -35,8 +35,9 @@ func (r *nodeReader) node(ctx context.Context, name string) (nodeState, error) {
 	return r.once(name, func() (nodeState, error) { return r.get(ctx, name) })
 }
 
-// any returns serving if a Node matches one of the queries, with or without the driver, or else gone.
-func (r *nodeReader) any(ctx context.Context, queries []nodeQuery) (nodeState, error) {
+// anyOf returns serving if a Node matches one of the queries, with or without the driver. Otherwise
+// it returns gone.
+func (r *nodeReader) anyOf(ctx context.Context, queries []nodeQuery) (nodeState, error) {
 	for _, q := range queries {
 		if state, err := r.once(q, func() (nodeState, error) { return r.list(ctx, q) }); err != nil || state != gone {
 			return state, err

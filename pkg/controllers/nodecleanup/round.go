@@ -161,7 +161,7 @@ func (r *round) pv(ctx context.Context, found releasedPV) error {
 		return nil
 	}
 	state, err := r.confirmed(candidate{uid: pv.UID}, r.cfg.VolumeGrace,
-		func(nodes *nodeReader) (nodeState, error) { return nodes.any(ctx, queries) })
+		func(nodes *nodeReader) (nodeState, error) { return nodes.anyOf(ctx, queries) })
 	if err != nil || state == serving {
 		return err
 	}

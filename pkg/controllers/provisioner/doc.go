@@ -19,7 +19,8 @@
 //   - Uncertain is the state between two calls. During each repeated call, the state is Creating again.
 //   - Calls.Unanswered stays true through all those calls, until the driver returns a volume. The machine
 //     decides by it whether a failure ends the operation. It is kept only in memory.
-//   - Progress.Open is set along with it, but is never cleared. It is stored in the Lease, for the next process.
+//   - Progress.Open is set along with it, but is never cleared. It is stored in the Lease, for
+//     the next process.
 //
 // "Orphaned" has four, which are one fact at different stages:
 //

@@ -58,7 +58,7 @@ type scopedCache struct {
 // NodeScope implements nodecache.Scoped.
 func (c scopedCache) NodeScope() *nodecache.Scope { return c.scope }
 
-//nolint:contextcheck // the index of a cache has no context
+//nolint:contextcheck // Indexers take no context.
 func newCaches(
 	ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity, forOneNode bool,
 ) (*Caches, error) {

@@ -16,6 +16,7 @@ const MaxPolled = 150
 // IsPolled reports whether kube-controller-manager polls a waiting volume. server is the version of
 // Kubernetes, or nil if that is unknown. nameInUse reports that a PVC has the name in claimRef.
 func IsPolled(server *version.Version, nameInUse bool) bool {
+	// Since Kubernetes 1.36, a released volume is polled only while a PVC with that name exists.
 	return nameInUse || server == nil || server.LessThan(version.MajorMinor(1, 36))
 }
 

@@ -52,7 +52,8 @@ func Word(text string) string {
 	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
-// AsCalled replaces the name of the plugin in the text with the name by which the program was called, unless that is empty.
+// AsCalled replaces the name of the plugin in the text with the name by which the program was
+// called, unless that is empty.
 func AsCalled(text, program string) string {
 	return strings.ReplaceAll(text, PluginName+" ", cmp.Or(program, PluginName)+" ")
 }

@@ -20,7 +20,7 @@ var seeded atomic.Pointer[func(n int64) int64]
 // affects the whole process, so the test that calls it must run alone.
 func Seed(seed uint64) (restore func()) {
 	var mu sync.Mutex
-	source := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // jitter needs no secure random numbers
+	source := rand.New(rand.NewPCG(seed, 0)) //nolint:gosec // Jitter needs no secure random numbers.
 	seeded.Store(new(func(n int64) int64 {
 		mu.Lock()
 		defer mu.Unlock()
@@ -43,5 +43,5 @@ func Between(shortest, longest time.Duration) time.Duration {
 	if randomBelow := seeded.Load(); randomBelow != nil {
 		return shortest + time.Duration((*randomBelow)(int64(longest-shortest+1)))
 	}
-	return shortest + rand.N(longest-shortest+1) //nolint:gosec // jitter needs no secure random numbers
+	return shortest + rand.N(longest-shortest+1) //nolint:gosec // Jitter needs no secure random numbers.
 }
