@@ -38,7 +38,7 @@ var (
 		"Operations":    "operations.cfg",
 		"SnapshotPolls": "causes.cfg.Snapshots",
 		"CreateTimeout": "machine.CreateTimeout",
-		"MaxPerSource":  "sourceLimiter.seating.limit",
+		"MaxPerSource":  "sourceLimiter.semaphore.limit",
 		"Registerer":    notKept,
 	}
 	keptByDeleter = map[string]string{

@@ -14,16 +14,16 @@ import (
 // unfinished CreateVolume operations whose claim is deleted or bound to another volume.
 
 const (
-	// ManyOrphans is the number of orphaned operations beyond which the oldest ends after orphanGrace.
+	// ManyOrphans is a soft limit. Above it, the oldest orphaned operation ends after orphanGrace.
 	ManyOrphans = 1000
 	// orphanGrace gives a driver that is merely slow the time to finish, because ending an
 	// operation leaks its volume.
 	orphanGrace = time.Hour
-	// maxOrphans is the number beyond which the oldest ends immediately, which bounds memory and calls.
+	// maxOrphans is the hard limit, which bounds memory and calls. Above it, the oldest ends at once.
 	maxOrphans = 10_000
 )
 
-// orphan says since when the operation of a claim has been orphaned. The time is zero if it isn't.
+// orphan says when the operation of a claim became orphaned. since is zero if it isn't orphaned.
 type orphan struct {
 	since time.Time
 	claim types.UID
@@ -39,25 +39,27 @@ func orphanOf(claim types.UID, state provisioning.State) orphan {
 }
 
 // putOrphan updates t.orphans and t.surplus after a change of a claim's state. The caller holds t.mu.
-func (t *Table) putOrphan(before, now orphan) {
-	if before == now {
+func (t *Table) putOrphan(oldEntry, newEntry orphan) {
+	if oldEntry == newEntry {
 		return
 	}
 
-	delete(t.surplus, now.claim)
-	if i, found := slices.BinarySearchFunc(t.orphans, before, compareOrphans); found {
+	delete(t.surplus, newEntry.claim)
+	if i, found := slices.BinarySearchFunc(t.orphans, oldEntry, compareOrphans); found {
 		t.orphans = slices.Delete(t.orphans, i, i+1)
 	}
-	if !now.since.IsZero() {
-		i, _ := slices.BinarySearchFunc(t.orphans, now, compareOrphans)
-		t.orphans = slices.Insert(t.orphans, i, now)
+	if !newEntry.since.IsZero() {
+		i, _ := slices.BinarySearchFunc(t.orphans, newEntry, compareOrphans)
+		t.orphans = slices.Insert(t.orphans, i, newEntry)
 	}
 }
 
-// EvictOrphans marks the orphaned operations that must end as surplus, and returns their claims.
+// EvictOrphans chooses the orphaned operations that must end because there are too many. It marks
+// them as surplus and returns their claims, which the caller must queue.
 func (t *Table) EvictOrphans(now time.Time) (evicted []types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for len(t.orphans) > ManyOrphans {
 		oldest := t.orphans[0]
 		isYoung := now.Sub(oldest.since) < orphanGrace

@@ -19,14 +19,15 @@ type Table struct {
 	// isBoundOrDeleted reports whether the cache shows that the claim has no use for a new volume.
 	isBoundOrDeleted func(claim types.UID) bool
 
+	// mu guards all of the following fields.
 	mu    sync.Mutex
 	byUID map[types.UID]provisioning.State
 	// bySource indexes the claims with an outstanding volume by the source.Key of their data
 	// source. A volume is outstanding while it may exist without a PersistentVolume.
 	bySource index[string]
 
-	// orphans lists the operations whose claim no longer needs the volume, oldest first. When one
-	// of them must end, it moves to surplus. orphans.go maintains both.
+	// orphans lists the operations whose claim no longer needs the volume, oldest first. If there are
+	// too many, the oldest move to surplus, and must then end. orphans.go maintains both fields.
 	orphans []orphan
 	surplus map[types.UID]bool
 
@@ -56,9 +57,9 @@ func (t *Table) Put(claim types.UID, state provisioning.State) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	before := t.byUID[claim]
-	t.bySource.remove(outstandingFrom(before), claim)
-	t.putOrphan(orphanOf(claim, before), orphanOf(claim, state))
+	oldState := t.byUID[claim]
+	t.bySource.remove(outstandingSourceKey(oldState), claim)
+	t.putOrphan(orphanOf(claim, oldState), orphanOf(claim, state))
 	t.putVolume(claim, state)
 	if state == nil {
 		delete(t.byUID, claim)
@@ -66,13 +67,13 @@ func (t *Table) Put(claim types.UID, state provisioning.State) {
 	}
 
 	t.byUID[claim] = state
-	if key := outstandingFrom(state); key != "" {
+	if key := outstandingSourceKey(state); key != "" {
 		t.bySource.add(key, claim)
 	}
 }
 
-// outstandingFrom returns the source.Key of the claim if its volume is outstanding, and otherwise "".
-func outstandingFrom(state provisioning.State) string {
+// outstandingSourceKey returns the claim's source.Key if its volume is outstanding, or else "".
+func outstandingSourceKey(state provisioning.State) string {
 	if !provisioning.Outstanding(state) {
 		return ""
 	}

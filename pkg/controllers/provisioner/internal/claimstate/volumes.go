@@ -27,8 +27,9 @@ type Volume struct {
 	// Removed has the handles of the PersistentVolumes that have vanished during the running
 	// CreateVolume call; see NoteRemoved.
 	Removed []string
-	// rejected is the claim's earlier volume if its PersistentVolume was rejected and the operation
-	// was reopened. The operation may return to that volume, so its data must not be deleted.
+	// rejected is the volume from an earlier call, if the API server rejected its PersistentVolume
+	// and the operation then went back to calling the driver. The operation may return to that
+	// volume, so its data must not be deleted.
 	rejected *Volume
 }
 
@@ -50,7 +51,8 @@ type claimVolumes struct {
 	byPath index[string]
 	// savedByName indexes the claims in the state Saved by the name of their PersistentVolume.
 	savedByName index[string]
-	// returnedByClaim indexes the claims in the states Unsaved and Saved by their own name.
+	// returnedByClaim indexes the claims whose volume the driver has returned (the states Unsaved
+	// and Saved) by the claim's namespace and name.
 	returnedByClaim index[types.NamespacedName]
 	// calling has the claims in the state Creating.
 	calling sets.Set[types.UID]
@@ -76,12 +78,12 @@ func newClaimVolumes() claimVolumes {
 
 func (vs *claimVolumes) add(v Volume) {
 	vs.byUID[v.UID] = v
-	for _, data := range v.withRejected() {
-		if data.Handle != "" {
-			vs.byHandle.add(data.Handle, v.UID)
+	for _, tracked := range v.withRejected() {
+		if tracked.Handle != "" {
+			vs.byHandle.add(tracked.Handle, v.UID)
 		}
-		if data.Directory != (directory.Directory{}) {
-			vs.byPath.add(data.Directory.Path, v.UID)
+		if tracked.Directory != (directory.Directory{}) {
+			vs.byPath.add(tracked.Directory.Path, v.UID)
 		}
 	}
 
@@ -102,9 +104,9 @@ func (vs *claimVolumes) add(v Volume) {
 func (vs *claimVolumes) remove(claim types.UID) {
 	v := vs.byUID[claim]
 	delete(vs.byUID, claim)
-	for _, data := range v.withRejected() {
-		vs.byHandle.remove(data.Handle, claim)
-		vs.byPath.remove(data.Directory.Path, claim)
+	for _, tracked := range v.withRejected() {
+		vs.byHandle.remove(tracked.Handle, claim)
+		vs.byPath.remove(tracked.Directory.Path, claim)
 	}
 	vs.savedByName.remove(v.Name, claim)
 	vs.returnedByClaim.remove(v.Claim, claim)
@@ -114,43 +116,44 @@ func (vs *claimVolumes) remove(claim types.UID) {
 // putVolume updates t.volumes for the new state of a claim. The caller holds t.mu.
 func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 	volumes := &t.volumes
-	before := volumes.byUID[claim]
+	previous := volumes.byUID[claim]
 	volumes.remove(claim)
 	if _, blocked := state.(provisioning.Blocked); !blocked {
 		volumes.dropHolder(claim)
 	}
 
-	now := Volume{UID: claim, State: state}
+	current := Volume{UID: claim, State: state}
 	switch state := state.(type) {
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
 		return // These states have no volume to track.
 	case provisioning.Saved:
-		now.Volume = before.Volume
-		now.Rank = before.Rank
-		now.Name = state.PV
-		now.Claim = NameOf(state.Claim)
+		current.Volume = previous.Volume
+		current.Rank = previous.Rank
+		current.Name = state.PV
+		current.Claim = NameOf(state.Claim)
 	case provisioning.Unsaved:
-		now.Volume = provisioning.Volume{
+		current.Volume = provisioning.Volume{
 			Name:      state.PV.Name,
 			Handle:    state.Handle,
 			Claim:     NameOf(state.Plan.Claim),
 			Directory: directory.OfPV(state.PV),
 		}
 		volumes.lastRank++
-		now.Rank = cmp.Or(before.Rank, volumes.lastRank)
+		current.Rank = cmp.Or(previous.Rank, volumes.lastRank) // A retry of the save keeps its rank.
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
-		now.Volume = RequestedVolume(op.Plan)
-		now.rejected = before.rejected
-		if _, reopened := before.State.(provisioning.Unsaved); reopened {
-			now.rejected = new(before)
-		} else if earlier, found := provisioning.OperationOf(before.State); found &&
-			earlier.Plan.ClassDigest == op.Plan.ClassDigest {
-			now.Handle = before.Handle // The next call will probably return the same volume.
+		current.Volume = RequestedVolume(op.Plan)
+		current.rejected = previous.rejected
+		if _, reopened := previous.State.(provisioning.Unsaved); reopened {
+			// The PersistentVolume wasn't saved, and the operation calls the driver again.
+			current.rejected = new(previous)
+		} else if previousOp, found := provisioning.OperationOf(previous.State); found &&
+			previousOp.Plan.ClassDigest == op.Plan.ClassDigest {
+			current.Handle = previous.Handle // With the same class, the next call probably returns the same volume.
 		}
 	}
 
-	volumes.add(now)
+	volumes.add(current)
 }
 
 // SetHandle stores the handle that the driver has returned for the claim's running call. It is kept
@@ -191,8 +194,9 @@ func (t *Table) VolumeOf(claim types.UID) Volume {
 	return t.volumes.byUID[claim]
 }
 
-// SavedFor returns the names of the PersistentVolumes that were just saved for claims of that name.
-// It includes the unsaved ones, because the API server's response may be on its way, or lost.
+// SavedFor returns the names of the PersistentVolumes that were just saved for claims with that
+// name. It includes PersistentVolumes that still count as unsaved, because the API server may have
+// saved them although its response is late or lost.
 func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -202,8 +206,8 @@ func (t *Table) SavedFor(name types.NamespacedName) (names []string) {
 	return names
 }
 
-// SetHolder notes that the claim can't have the volume that the driver has returned. pvName is its
-// holder, or "" if none is known. The note is kept while the claim is Blocked.
+// SetHolder notes that the claim can't have the volume that the driver has returned. pvName is the
+// volume's holder, or "" if no holder is known. The note is kept while the claim is Blocked.
 func (t *Table) SetHolder(claim types.UID, pvName string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -233,8 +237,8 @@ func (t *Table) IsWithheld(claim types.UID) bool {
 	return found
 }
 
-// NoteRemoved notes for each running call that a PersistentVolume with the handle has vanished. It
-// returns the claims whose holder that PersistentVolume was.
+// NoteRemoved is called when a PersistentVolume has vanished. It adds the handle to Volume.Removed
+// for each running call, and returns the claims whose holder was that PersistentVolume.
 func (t *Table) NoteRemoved(pvName, handle string) (waiting []types.UID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -245,7 +249,7 @@ func (t *Table) NoteRemoved(pvName, handle string) (waiting []types.UID) {
 		volumes.byUID[claim] = v
 	}
 
-	// A saved volume would otherwise seem to wait for the cache to get its PersistentVolume.
+	// Drop the saved volume, or it would look as if the cache had yet to get its PersistentVolume.
 	for claim := range volumes.savedByName[pvName] {
 		volumes.remove(claim)
 	}

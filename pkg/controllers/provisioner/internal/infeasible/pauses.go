@@ -22,21 +22,21 @@ import (
 // Pauses decides when to retry a paused claim, whose CreateVolume request can't succeed without a
 // change, for example after InvalidArgument. It is safe for concurrent use.
 type Pauses struct {
-	reader   *lookup.Reader
-	states   *claimstate.Table
-	claims   *loop.Loop[types.UID]
-	retryMax time.Duration
-	versions *versions
+	reader     *lookup.Reader
+	states     *claimstate.Table
+	claimQueue *loop.Loop[types.UID]
+	retryMax   time.Duration
+	versions   *versions
 }
 
 // New returns the Pauses for the claims in the given workqueue.
-func New(parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID]) *Pauses {
+func New(parts *shared.Parts, states *claimstate.Table, claimQueue *loop.Loop[types.UID]) *Pauses {
 	return &Pauses{
-		reader:   parts.Reader,
-		states:   states,
-		claims:   claims,
-		retryMax: parts.RetryMax,
-		versions: newVersions(),
+		reader:     parts.Reader,
+		states:     states,
+		claimQueue: claimQueue,
+		retryMax:   parts.RetryMax,
+		versions:   newVersions(),
 	}
 }
 
@@ -48,18 +48,21 @@ const metadataPause = 10 * time.Second
 // neither the claim nor its class, VolumeAttributesClass or Secret has changed. If it must wait,
 // next tells the workqueue when to retry.
 func (p *Pauses) StillBlocked(
-	ctx context.Context, s provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
+	ctx context.Context, state provisioning.Blocked, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (blocked bool, next loop.Result) {
-	remaining := time.Until(p.endOfPause(s, claim.UID))
+	remaining := time.Until(p.endOfPause(state, claim.UID))
 	if class == nil || remaining <= 0 {
 		return false, loop.Done()
 	}
 
-	// A driver that has restarted, or has served a new claim, may accept the request. Only the claims
-	// that the queue has woken try that, or each restart would cost a call for every paused claim.
-	mayBeRepaired := p.claims.WokenAfterReconnect(claim.UID) || p.claims.WokenAfterSuccess(claim.UID)
-	requestChanged := !claimstate.SameClassVersion(class, s.Plan.Class) || !claimstate.SameRequest(claim, s.Plan.Claim)
-	// The holder is the PersistentVolume that already has the volume which the driver returned.
+	// The driver may accept the request now if it has restarted, or has just served another claim.
+	// The workqueue wakes only a few claims to find out. If all paused claims tried, each restart
+	// would cost a call for every one of them.
+	mayBeRepaired := p.claimQueue.WokenAfterReconnect(claim.UID) || p.claimQueue.WokenAfterSuccess(claim.UID)
+	requestChanged := !claimstate.SameClassVersion(class, state.Plan.Class) ||
+		!claimstate.SameRequest(claim, state.Plan.Claim)
+	// A claim also pauses if the driver has returned a volume that another PersistentVolume already
+	// has. That PersistentVolume is called the holder.
 	holder := p.states.HolderFor(claim.UID)
 	holderIsGone := holder != "" && p.reader.Cache.PV(holder) == nil
 	if mayBeRepaired || requestChanged || holderIsGone {
@@ -69,39 +72,43 @@ func (p *Pauses) StillBlocked(
 	// If the driver has returned the volume of another claim, no change of the attributes or the
 	// Secret would help, so they aren't worth a request to the API server.
 	if holder == "" {
-		if changed := p.attributesOrSecretChanged(ctx, s); changed {
+		if changed := p.attributesOrSecretChanged(ctx, state); changed {
 			return false, loop.Done()
 		}
 	}
 
-	if !sameMetadata(claim, s.Plan.Claim) {
-		pause := backoff.Pause(p.retryMax)
-		refusedAt := s.Until.Add(-pause)
-		left := min(pause, metadataPause) - time.Since(refusedAt)
-		return left > 0, loop.RequeueAfter(left)
+	// If only labels or annotations have changed, shorten the pause to metadataPause.
+	if !sameMetadata(claim, state.Plan.Claim) {
+		fullPause := backoff.Pause(p.retryMax)
+		refusedAt := state.Until.Add(-fullPause)
+		shortRemaining := min(fullPause, metadataPause) - time.Since(refusedAt)
+		return shortRemaining > 0, loop.RequeueAfter(shortRemaining)
 	}
 
-	// Queue the claim for the end of the pause. The backoff alone could end just before that, and the
-	// claim would then wait for another full backoff. That extra wait is welcome only if the claim
-	// was denied the volume that the driver returned, because each call reports that volume again.
+	// Queue the claim for the end of the pause. Its backoff could end just before the pause does,
+	// and the claim would then wait for another full backoff. The exception is a claim that was
+	// denied the volume which the driver returned. Each of its calls reports that volume to the
+	// administrator again, so the extra wait is welcome.
 	if !p.states.IsWithheld(claim.UID) {
-		p.claims.AddAfter(claim.UID, remaining)
+		p.claimQueue.AddAfter(claim.UID, remaining)
 	}
 	return true, loop.Requeue()
 }
 
-// deletionRetries is how many retries of a deletion a paused claim waits for, beyond its usual pause.
+// deletionRetries is how much longer a claim pauses if its holder is about to be deleted, as a
+// multiple of the longest backoff. That gives the deleter time for its retries.
 const deletionRetries = 3
 
-// endOfPause returns when the claim is retried if nothing changes. That is later than usual if the
-// driver has returned a volume that is about to be deleted. A deletion that outlasts its timeout
-// succeeds only if a retry finds the volume gone, and a call for this claim would recreate it.
-func (p *Pauses) endOfPause(s provisioning.Blocked, claim types.UID) time.Time {
+// endOfPause returns when the claim is retried if nothing changes.
+func (p *Pauses) endOfPause(state provisioning.Blocked, claim types.UID) time.Time {
 	holder := p.reader.Cache.PV(p.states.HolderFor(claim))
 	if holder == nil || !volume.ShouldDelete(holder) {
-		return s.Until
+		return state.Until
 	}
-	return s.Until.Add(deletionRetries * p.retryMax)
+	// The driver has returned a volume that is about to be deleted. If DeleteVolume times out, the
+	// deletion succeeds only when a retry finds the volume gone. A call for this claim would
+	// recreate the volume before that retry, so the claim pauses longer.
+	return state.Until.Add(deletionRetries * p.retryMax)
 }
 
 // sameMetadata reports whether two versions of a claim have the same labels and annotations. It

@@ -14,17 +14,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// versionSharedFor is how long one read of a Secret or VolumeAttributesClass also serves other
-// paused claims. It is shorter than the default backoff, so a claim's next check sees any change
-// that the shared read has missed.
+// versionSharedFor is how long other paused claims may reuse one read of a Secret or
+// VolumeAttributesClass. It is shorter than the default backoff, so if a reused read misses a
+// change, the claim's next check sees that change.
 const versionSharedFor = 900 * time.Millisecond
 
 // attributesOrSecretChanged reports whether the VolumeAttributesClass or the Secret of a rejected
-// CreateVolume request has changed since. Neither is watched, so it reads them from the API server.
-// An object that can't be read counts as unchanged.
-func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.Blocked) bool {
-	claim := s.Plan.Claim.UID
-	if vac := s.Plan.VAC; vac != nil {
+// CreateVolume request has changed since the request. No informer watches these objects, so they
+// are read from the API server. An object that can't be read counts as unchanged.
+func (p *Pauses) attributesOrSecretChanged(ctx context.Context, state provisioning.Blocked) bool {
+	claim := state.Plan.Claim.UID
+	if vac := state.Plan.VAC; vac != nil {
 		read := func() (metav1.Object, error) {
 			return attributesclass.Get(ctx, p.reader.Client, vac.Name)
 		}
@@ -33,18 +33,18 @@ func (p *Pauses) attributesOrSecretChanged(ctx context.Context, s provisioning.B
 		}
 	}
 
-	ref := s.Plan.Secrets.Provisioner
+	ref := state.Plan.Secrets.Provisioner
 	if ref == nil {
 		return false
 	}
 	read := func() (metav1.Object, error) { return cluster.GetSecret(ctx, p.reader.Client, ref.Namespace, ref.Name) }
-	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, s.SecretVersion, read)
+	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, state.SecretVersion, read)
 }
 
-// versions lets paused claims share their reads of an object. Hundreds of claims with one Secret
-// would otherwise use up the rate limit that healthy claims need. It is safe for concurrent use.
+// versions lets paused claims share their reads of an object. Without it, hundreds of claims with
+// one Secret would use up the rate limit that healthy claims need. It is safe for concurrent use.
 type versions struct {
-	reading singleflight.Group
+	inFlight singleflight.Group
 	// recent holds the last versionRead for each object's key.
 	recent *cache.Expiring
 }
@@ -52,32 +52,32 @@ type versions struct {
 type versionRead struct {
 	// version is the resource version, or "" if the read has failed.
 	version string
-	// by is the claim for which the object was read.
-	by types.UID
+	// readFor is the claim for which the object was read.
+	readFor types.UID
 }
 
 func (r versionRead) differsFrom(known string) bool { return r.version != "" && r.version != known }
 
 func newVersions() *versions { return &versions{recent: cache.NewExpiring()} }
 
-// changed reports whether the resource version of the object with the key differs from known, which
-// is the version that the claim's request used.
+// changed reports whether the object with the key has another resource version than known, which is
+// the version that the claim's request used. It may call read to get the object.
 func (v *versions) changed(claim types.UID, key, known string, read func() (metav1.Object, error)) bool {
-	// Another claim's read can confirm the known version. But a remembered version that differs may
-	// be the older of the two, so only a new read can show a change.
+	// Skip the read if a recent read for another claim found the known version, or failed. A different
+	// version from that read may be older than the known one, so only a new read can show a change.
 	remembered, _ := v.recent.Get(key)
-	if last, found := remembered.(versionRead); found && last.by != claim && !last.differsFrom(known) {
+	if last, found := remembered.(versionRead); found && last.readFor != claim && !last.differsFrom(known) {
 		return false
 	}
 
-	shared, _, _ := v.reading.Do(key, func() (any, error) {
-		now := versionRead{by: claim}
+	result, _, _ := v.inFlight.Do(key, func() (any, error) {
+		fresh := versionRead{readFor: claim}
 		if object, err := read(); err == nil {
-			now.version = object.GetResourceVersion()
+			fresh.version = object.GetResourceVersion()
 		}
-		v.recent.Set(key, now, versionSharedFor)
-		return now, nil
+		v.recent.Set(key, fresh, versionSharedFor)
+		return fresh, nil
 	})
-	now, _ := shared.(versionRead)
-	return now.differsFrom(known)
+	fresh, _ := result.(versionRead)
+	return fresh.differsFrom(known)
 }

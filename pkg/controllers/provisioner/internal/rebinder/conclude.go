@@ -46,28 +46,29 @@ func (r *Rebinder) Conclude(ctx context.Context, uid types.UID) loop.Result {
 // removes its selected node if necessary. It is safe to repeat after an error.
 func (r *Rebinder) concludeBound(ctx context.Context, watched watchedClaim, boundTo string) error {
 	claim := watched.beforeBound
-	rebound := watched.given != nil && watched.given.Name == boundTo
-	if rebound && r.memory.firstTime(claim.UID, resultRebound) {
+	wasRebound := watched.reservedPV != nil && watched.reservedPV.Name == boundTo
+	if wasRebound && r.memory.markOnce(claim.UID, resultRebound) {
 		r.events.Record(claim, eventRebound(boundTo))
 		r.metrics.Results.WithLabelValues(resultRebound).Inc()
 	}
 
 	switch class := r.reader.Cache.Class(volume.ClassName(claim)); {
 	case rebind.Applies(r.reader.Settings, class):
-		if err := r.warnOfMissed(ctx, claim, boundTo, rebound); err != nil {
+		if err := r.warnOfMissed(ctx, claim, boundTo, wasRebound); err != nil {
 			return err
 		}
-	case rebind.KeepsVolumes(r.reader.Settings, class):
+	case rebind.KeepsVolumes(r.reader.Settings, class): // The class has a delete delay, but doesn't rebind.
 		r.tellOfKept(r.cachedRebindFacts(claim, class), boundTo)
-	case !rebound: // The class has changed since the claim was queued.
+	case !wasRebound: // The class has changed since the claim was queued.
 		return nil
 	}
 
-	older := watched.given
-	if !rebound {
-		older = r.olderVolume(claim, boundTo)
+	// If the claim is bound to an older volume with a node affinity, its selected node may be wrong.
+	olderPV := watched.reservedPV
+	if !wasRebound {
+		olderPV = r.olderVolume(claim, boundTo)
 	}
-	if older != nil && older.Spec.NodeAffinity != nil && !r.reader.OnOtherNode(older) {
+	if olderPV != nil && olderPV.Spec.NodeAffinity != nil && !r.reader.OnOtherNode(olderPV) {
 		return r.dropSelectedNode(ctx, claim)
 	}
 	return nil
@@ -80,14 +81,14 @@ func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string)
 		return nil
 	}
 	// Timestamps have whole seconds, so only the name shows that a volume from the same second is new.
-	if own, _ := r.reader.Settings.ClaimVolumeName(claim); name == own || volume.NamedAfter(name, claim.UID) {
+	if ownName, _ := r.reader.Settings.ClaimVolumeName(claim); name == ownName || volume.NamedAfter(name, claim.UID) {
 		return nil
 	}
 	return pv
 }
 
-// tellOfKept records an event if the volume of an earlier claim is still kept. That is how a user
-// without cluster-wide permissions learns of the data. It reads nothing from the API server.
+// tellOfKept records an event if the volume of an earlier claim is still kept. The event is how a
+// user without cluster-wide permissions learns of the data. Nothing is read from the API server.
 func (r *Rebinder) tellOfKept(facts rebind.Facts, boundTo string) {
 	now := time.Now()
 	kept := rebind.Kept(facts, boundTo, now.Add(-serverclock.Of(r.reader.Client).Skew(now)))
@@ -100,49 +101,51 @@ func (r *Rebinder) tellOfKept(facts rebind.Facts, boundTo string) {
 // warnOfMissed warns of the earlier volumes that the claim did not get. It reads only those volumes
 // from the API server that the cache lacks.
 func (r *Rebinder) warnOfMissed(
-	ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, rebound bool,
+	ctx context.Context, claim *corev1.PersistentVolumeClaim, boundTo string, wasRebound bool,
 ) error {
-	recent := r.UncachedNamesakes(claim)
+	maybeUncached := r.UncachedNamesakes(claim)
 	facts := r.cachedRebindFacts(claim, r.reader.Cache.Class(volume.ClassName(claim)))
+
 	// The cache may have a volume but still show it as Available, so a volume counts as cached only
 	// if the cache lists it under the claim's name.
-	uncached := slices.DeleteFunc(recent, func(name string) bool {
+	uncached := slices.DeleteFunc(maybeUncached, func(name string) bool {
 		return name == boundTo ||
 			slices.ContainsFunc(facts.Volumes, func(v rebind.Volume) bool { return v.PV.Name == name })
 	})
+
 	live, err := r.reader.RebindFacts(ctx, claim, facts.Class, uncached)
 	if err != nil {
 		return err
 	}
 	facts.Volumes = append(facts.Volumes, live.Volumes...)
 
-	for _, v := range rebind.Missed(facts, boundTo, rebound) {
+	for _, v := range rebind.Missed(facts, boundTo, wasRebound) {
 		if r.reader.OnOtherNode(v.PV) { // The sidecar of that node warns.
 			continue
 		}
 		warned := r.warnOnce(claim, v.PV, eventBoundElsewhere(boundTo, v))
-		if warned && !rebound {
+		if warned && !wasRebound {
 			r.countPassedOver(claim)
 		}
 	}
 	return nil
 }
 
-// dropSelectedNode removes the node that was selected for a new volume from a claim that got an
-// older one, because TopoLVM deletes a claim together with its selected node. It doesn't check
-// whether that node can reach the volume, since the node's labels may be unknown here. In node
-// deployment, only the volume's own node gets here, and an annotation that names it stays.
-func (r *Rebinder) dropSelectedNode(ctx context.Context, before *corev1.PersistentVolumeClaim) error {
+// dropSelectedNode removes the selected node from a claim that got an older volume. That node was
+// selected for a new volume, and TopoLVM deletes a claim when its selected node is deleted. Whether
+// the node can reach the older volume isn't checked, because the node's labels may be unknown here.
+func (r *Rebinder) dropSelectedNode(ctx context.Context, beforeBound *corev1.PersistentVolumeClaim) error {
+	// In node deployment, only the volume's own node gets here, and that node may stay selected.
 	namesOtherNode := func(claim *corev1.PersistentVolumeClaim) bool {
 		selected := claim.Annotations[wellknown.AnnSelectedNode]
 		return selected != "" && selected != r.reader.Node
 	}
 	// Nobody selects a node once a claim names its volume, so such a claim needn't be read again.
-	if before.Spec.VolumeName != "" && !namesOtherNode(before) {
+	if beforeBound.Spec.VolumeName != "" && !namesOtherNode(beforeBound) {
 		return nil
 	}
 
-	_, err := cluster.UpdateClaim(ctx, r.reader.Client, claimstate.NameOf(before), before.UID,
+	_, err := cluster.UpdateClaim(ctx, r.reader.Client, claimstate.NameOf(beforeBound), beforeBound.UID,
 		func(live *corev1.PersistentVolumeClaim) bool {
 			if !namesOtherNode(live) {
 				return false
@@ -166,8 +169,8 @@ func eventRebound(pvName string) provisioning.Event {
 	}
 }
 
-// eventKept returns the event about the kept volumes of earlier claims. If there is a caution about
-// the volume's node, the event doesn't promise that the data is still there.
+// eventKept returns the event about the kept volumes of earlier claims. caution is a warning about
+// the volume's node, or "". With a caution, the event doesn't promise that the data is still there.
 func eventKept(kept []rebind.Volume, caution string) provisioning.Event {
 	advice := caution + rebind.KeptAdvice(kept)
 	if kept[0].IsReserved() {

@@ -20,8 +20,8 @@ const uncachedFor = 15 * time.Minute
 // memory holds what the Rebinder remembers about claims that may get the volume of an earlier claim
 // with their name. The zero value is empty. It is safe for concurrent use.
 type memory struct {
-	// listening makes OnClass register the handler for waiting claims only once.
-	listening sync.Once
+	// registerOnce makes OnClass register the handler for waiting claims only once.
+	registerOnce sync.Once
 	// inUse is set once any StorageClass has enabled rebinding.
 	inUse atomic.Bool
 	// pvChanged is when the cache last got a change of a PersistentVolume, or nil before the first.
@@ -29,8 +29,8 @@ type memory struct {
 
 	mu     sync.Mutex
 	claims map[types.UID]*watchedClaim
-	// uncached maps the name of a deleted claim to its PersistentVolume, if the cache may have
-	// missed that PersistentVolume or its binding when the claim was deleted.
+	// uncached maps the name of a deleted claim to its PersistentVolume. A claim gets an entry if the
+	// cache may not have shown that PersistentVolume, or its binding, when the claim was deleted.
 	uncached map[types.NamespacedName]uncachedPV
 	// uncachedPruned is when expired entries were last removed from uncached.
 	uncachedPruned time.Time
@@ -41,17 +41,17 @@ type watchedClaim struct {
 	name types.NamespacedName
 	// namespaceCreated is when the claim's namespace was created. It is zero until a decision needs it.
 	namespaceCreated time.Time
-	// reading is the last decision that was based on objects from the API server.
-	reading rebind.Reading
-	// given is the PersistentVolume that this process has reserved for the claim, or may have
-	// reserved if the patch got no clear response. Otherwise it is nil.
-	given *corev1.PersistentVolume
-	// beforeBound is nil until the claim is Bound. It is then the last version before that, of
-	// which the cache kept more fields.
+	// lastRead is the last decision that was based on objects from the API server.
+	lastRead rebind.Reading
+	// reservedPV is the PersistentVolume that this process has reserved for the claim, or nil if
+	// there is none. It is also set if the patch got no clear response, and so may have succeeded.
+	reservedPV *corev1.PersistentVolume
+	// beforeBound is the last version of the claim that wasn't Bound. The cache keeps more fields
+	// of that version than of a Bound one. beforeBound is nil until the claim is Bound.
 	beforeBound *corev1.PersistentVolumeClaim
-	// first has the time at which each wait of the claim began, and at which each event or count
-	// first occurred. The callers of since and firstTime choose the keys.
-	first map[string]time.Time
+	// firstSeen has the time at which each wait of the claim began, and at which each event or
+	// count first occurred. The callers of waitedFor and markOnce choose the keys.
+	firstSeen map[string]time.Time
 }
 
 type uncachedPV struct {
@@ -60,8 +60,8 @@ type uncachedPV struct {
 	noted time.Time
 }
 
-// watch remembers the claim until forget is called. The caller must be processing the claim or
-// queue it, so that a worker forgets the claim if it is gone.
+// watch remembers the claim until forget is called. The caller must either be processing the claim
+// or queue it. If the claim is already gone, a worker then notices that and forgets the claim.
 func (m *memory) watch(claim *corev1.PersistentVolumeClaim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -72,9 +72,9 @@ func (m *memory) watch(claim *corev1.PersistentVolumeClaim) {
 		m.claims = map[types.UID]*watchedClaim{}
 	}
 	m.claims[claim.UID] = &watchedClaim{
-		name:    claimstate.NameOf(claim),
-		reading: rebind.Reading{At: time.Now()},
-		first:   map[string]time.Time{},
+		name:      claimstate.NameOf(claim),
+		lastRead:  rebind.Reading{At: time.Now()},
+		firstSeen: map[string]time.Time{},
 	}
 }
 
@@ -88,52 +88,53 @@ func (m *memory) forget(claim types.UID) {
 func (m *memory) update(claim types.UID, change func(*watchedClaim)) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	w := m.claims[claim]
-	if w != nil {
-		change(w)
+	watched := m.claims[claim]
+	if watched != nil {
+		change(watched)
 	}
-	return w != nil
+	return watched != nil
 }
 
-// get returns a copy of what is known about the claim, or the zero value if it isn't watched. The
-// copy shares the map first, which only note may use.
+// get returns a copy of what is known about the claim, or the zero value if the claim isn't watched.
+// The copy shares the map firstSeen with the original, so the caller must not use that map.
 func (m *memory) get(claim types.UID) (known watchedClaim) {
-	m.update(claim, func(w *watchedClaim) { known = *w })
+	m.update(claim, func(watched *watchedClaim) { known = *watched })
 	return known
 }
 
-// readingOf returns the last reading for the claim. Each change of a PersistentVolume renews its
-// time, because the change shows that the watch isn't stuck.
+// readingOf returns the claim's lastRead. If a PersistentVolume has changed in the cache since then,
+// the result has the time of that change, because the change shows that the watch isn't stuck.
 func (m *memory) readingOf(claim types.UID) rebind.Reading {
-	reading := m.get(claim).reading
+	reading := m.get(claim).lastRead
 	if changed := m.pvChanged.Load(); changed != nil && changed.After(reading.At) {
 		reading.At = *changed
 	}
 	return reading
 }
 
-// note returns when it was first called with this claim and key, and whether this is that first call.
+// note stores the current time under the claim's key, unless the key has a time already. It returns
+// the key's time, and whether that time is new.
 func (m *memory) note(claim types.UID, key string) (first time.Time, isNew bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	w := m.claims[claim]
-	if w == nil { // The claim is gone.
+	watched := m.claims[claim]
+	if watched == nil { // The claim is gone.
 		return time.Now(), true
 	}
-	if isNew = w.first[key].IsZero(); isNew {
-		w.first[key] = time.Now()
+	if isNew = watched.firstSeen[key].IsZero(); isNew {
+		watched.firstSeen[key] = time.Now()
 	}
-	return w.first[key], isNew
+	return watched.firstSeen[key], isNew
 }
 
-// since returns how long the claim has been in the named wait. The first call starts the wait.
-func (m *memory) since(claim types.UID, wait string) time.Duration {
+// waitedFor returns how long the claim has been in the named wait. The first call starts the wait.
+func (m *memory) waitedFor(claim types.UID, wait string) time.Duration {
 	first, _ := m.note(claim, wait)
 	return time.Since(first)
 }
 
-// firstTime reports whether this is the first call with this claim and key.
-func (m *memory) firstTime(claim types.UID, key string) bool {
+// markOnce marks the claim's key as seen, and reports whether the key was new.
+func (m *memory) markOnce(claim types.UID, key string) bool {
 	_, isNew := m.note(claim, key)
 	return isNew
 }

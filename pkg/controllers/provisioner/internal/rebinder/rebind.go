@@ -37,8 +37,9 @@ const (
 	quietRebindWait = 5 * time.Second
 )
 
-// SyncUnassigned processes a claim that names no provisioner yet, because it waits for a node. Its
-// earlier volume is offered right away, since it may take up all the capacity that the scheduler seeks.
+// SyncUnassigned processes a claim that names no provisioner yet, because it waits for a node. The
+// claim is offered its earlier volume right away. That volume may take up all of the capacity, and
+// the scheduler would then never find a node.
 func (r *Rebinder) SyncUnassigned(ctx context.Context, uid types.UID) loop.Result {
 	claim := r.cachedClaim(r.memory.get(uid).name, uid)
 	if claim == nil {
@@ -49,8 +50,9 @@ func (r *Rebinder) SyncUnassigned(ctx context.Context, uid types.UID) loop.Resul
 	return next
 }
 
-// Offer must be called before each first attempt to create a volume. If provision is false, the claim
-// gets an earlier volume or waits, and next tells the workqueue when to retry. class may be nil.
+// Offer gives the claim its earlier volume if it can, and must be called before each first attempt
+// to create a volume. If provision is false, the claim gets an earlier volume or has to wait, and
+// next tells the workqueue when to retry. class may be nil.
 func (r *Rebinder) Offer(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (next loop.Result, provision bool) {
@@ -59,20 +61,22 @@ func (r *Rebinder) Offer(
 	}
 
 	r.memory.watch(claim)
-	cached := r.cachedRebindFacts(claim, class)
-	// Every claim names its volume for a moment while it is being bound, which must not cost a request.
-	leftToBinder := claim.Spec.VolumeName != "" && rebind.Decide(cached).Action == rebind.Provision
+	cachedFacts := r.cachedRebindFacts(claim, class)
+	// While the binder binds a claim, the claim names its volume for a moment. That happens to
+	// every claim, so the cache alone decides this case, without an API request.
+	leftToBinder := claim.Spec.VolumeName != "" && rebind.Decide(cachedFacts).Action == rebind.Provision
 	if leftToBinder || rebind.AwaitsHandover(r.reader.Settings, claim, class) {
 		return loop.Done(), true // Settings.Need gives no new volume to a claim in either case.
 	}
 
-	if !r.decidesRebind(cached) {
-		return r.yieldToVolumeNode(cached)
+	if !r.decidesRebind(cachedFacts) {
+		return r.yieldToVolumeNode(cachedFacts)
 	}
-	if decision, waits := r.memory.readingOf(claim.UID).StillWaits(cached, time.Now()); waits {
+	// Don't read from the API server again while the claim is still waiting for the binder.
+	if decision, waits := r.memory.readingOf(claim.UID).StillWaits(cachedFacts, time.Now()); waits {
 		return r.awaitBinder(claim, decision), false
 	}
-	return r.offerLive(ctx, cached)
+	return r.offerLive(ctx, cachedFacts)
 }
 
 // cachedRebindFacts returns the input for rebind.Decide as the caches show it. The cached
@@ -87,21 +91,21 @@ func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class 
 }
 
 // offerLive continues Offer with current objects from the API server.
-func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loop.Result, provision bool) {
-	reading, cancel := loop.UntilStop(ctx, 0)
+func (r *Rebinder) offerLive(ctx context.Context, cachedFacts rebind.Facts) (next loop.Result, provision bool) {
+	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
 	defer cancel()
-	claim, decision, err := r.decideRebind(reading, cached.Claim, cached.Class)
+	claim, decision, err := r.decideRebind(readCtx, cachedFacts.Claim, cachedFacts.Class)
 	switch {
-	case reading.Err() != nil:
+	case readCtx.Err() != nil:
 		return loop.Requeue(), false // A shutdown has canceled the reads. The next process repeats them.
 	case err != nil:
 		return r.rebindFailed(ctx, claim, err), false
-	case !rebind.IsWaiting(claim):
+	case !rebind.IsWaiting(claim): // The claim is bound, being deleted or gone.
 		return loop.Done(), false
 	}
 
 	r.memory.update(claim.UID, func(w *watchedClaim) {
-		w.reading = rebind.Reading{At: time.Now(), Cached: cached, Decision: decision}
+		w.lastRead = rebind.Reading{At: time.Now(), Cached: cachedFacts, Decision: decision}
 	})
 	switch decision.Action {
 	case rebind.Bind:
@@ -122,8 +126,8 @@ func (r *Rebinder) offerLive(ctx context.Context, cached rebind.Facts) (next loo
 }
 
 // decideRebind decides from the objects in the API server, and uses the caches only to learn which
-// volumes to read. It also returns the newest known version of the claim, which is nil only if the
-// claim is gone and there is no error.
+// volumes to read. It also returns the newest known version of the claim. That version is nil only
+// if the claim is gone and there is no error.
 func (r *Rebinder) decideRebind(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (*corev1.PersistentVolumeClaim, rebind.Decision, error) {
@@ -136,6 +140,8 @@ func (r *Rebinder) decideRebind(
 	facts.NamespaceCreated = r.memory.get(claim.UID).namespaceCreated
 	decision, err := r.reader.DecideRebind(ctx, &facts)
 	r.memory.update(claim.UID, func(w *watchedClaim) { w.namespaceCreated = facts.NamespaceCreated })
+
+	// Forbidden means that the sidecar has no permission to read the namespace.
 	switch {
 	case !apierrors.IsForbidden(err):
 		return facts.Claim, decision, err
@@ -150,25 +156,25 @@ func (r *Rebinder) decideRebind(
 func (r *Rebinder) readFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (rebind.Facts, error) {
-	// Ask for these before reading the cache, because they are forgotten once the cache has them.
-	recent := r.UncachedNamesakes(claim)
+	// Get the uncached names first, because a name is forgotten once the cache has its volume.
+	uncached := r.UncachedNamesakes(claim)
 	names, err := r.reader.NamesakeNames(ctx, claim)
 	if err != nil {
 		return rebind.Facts{}, err
 	}
 
-	// A claim that is filled from elsewhere, such as a restore, is only warned of the latest
-	// earlier volume. It needn't read the old ones, of which there can be hundreds.
+	// A claim that gets its data from elsewhere, such as a restore, is only warned about its latest
+	// earlier volume. The older volumes aren't read, because there can be hundreds.
 	if rebind.LeavesEarlierVolumesAlone(claim) && r.reader.Cache.CaughtUp(cluster.PVs) {
 		outdated := rebind.Outdated(r.cachedRebindFacts(claim, class))
 		newest := slices.DeleteFunc(slices.Clone(names), outdated.Has)
-		facts, err := r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, newest))
+		facts, err := r.reader.RebindFacts(ctx, claim, class, slices.Concat(uncached, newest))
 		if err != nil || facts.Claim == nil || rebind.LeavesEarlierVolumesAlone(facts.Claim) {
 			return facts, err
 		}
 		// The claim has changed since it was cached, so all of its volumes matter.
 	}
-	return r.reader.RebindFacts(ctx, claim, class, slices.Concat(recent, names))
+	return r.reader.RebindFacts(ctx, claim, class, slices.Concat(uncached, names))
 }
 
 // UncachedNamesakes returns the names of the PersistentVolumes that belong to earlier claims with
@@ -189,9 +195,11 @@ func (r *Rebinder) bindEarlier(
 	}
 
 	err := shared.PatchPV(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
+	// Unless the API server has clearly rejected the patch, the volume may now be reserved.
 	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
-		r.memory.update(claim.UID, func(w *watchedClaim) { w.given = pv })
+		r.memory.update(claim.UID, func(w *watchedClaim) { w.reservedPV = pv })
 	}
+
 	switch lacksPermission := pvpatch.LacksPermission(ctx, r.pvAccess, err); {
 	case lacksPermission:
 		return r.rebindFailed(ctx, claim, errNoPatchRight(claim, pv, err))
@@ -205,21 +213,23 @@ func (r *Rebinder) bindEarlier(
 		"PV", klog.KObj(pv), "volumeHandle", r.reader.HandleOf(pv))
 	r.metrics.ForgetFailure(claim.UID)
 	decision := rebind.Reserved(pv)
-	r.memory.update(claim.UID, func(w *watchedClaim) { w.reading.Decision = decision })
+	r.memory.update(claim.UID, func(w *watchedClaim) { w.lastRead.Decision = decision })
 	return r.awaitBinder(claim, decision)
 }
 
-// awaitBinder requeues a claim that waits for the binder, and records an event if the wait is long. A
-// change of the PersistentVolume or the claim queues it sooner. The timer is for a watch that is stuck.
+// awaitBinder requeues a claim that waits for the binder, and records an event if the wait is long.
 func (r *Rebinder) awaitBinder(claim *corev1.PersistentVolumeClaim, decision rebind.Decision) loop.Result {
-	if left := quietRebindWait - r.memory.since(claim.UID, decision.Cause.Error()); left > 0 {
+	if left := quietRebindWait - r.memory.waitedFor(claim.UID, decision.Cause.Error()); left > 0 {
 		return loop.RequeueAfter(left)
 	}
-	if event := eventAwaitsVolume(decision.Cause); r.memory.firstTime(claim.UID, event.Message) {
+	if event := eventAwaitsVolume(decision.Cause); r.memory.markOnce(claim.UID, event.Message) {
 		r.events.Record(claim, event)
 	}
-	trusted := rebind.CacheTrust - time.Since(r.memory.readingOf(claim.UID).At)
-	return loop.RequeueAfter(max(trusted, time.Second))
+
+	// A change of the PersistentVolume or the claim normally queues the claim. In case a watch is
+	// stuck, queue the claim again when the cache is no longer trusted.
+	trustedFor := rebind.CacheTrust - time.Since(r.memory.readingOf(claim.UID).At)
+	return loop.RequeueAfter(max(trustedFor, time.Second))
 }
 
 // rebindFailed logs and records why the claim gets neither an earlier volume nor a new one, and
@@ -266,11 +276,11 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 	return nil
 }
 
-// warnOnce records the event unless the claim has had one about pv, and reports whether it did so.
+// warnOnce records the event and returns true, unless the claim has already had an event about pv.
 func (r *Rebinder) warnOnce(
 	claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, event provisioning.Event,
 ) bool {
-	isNew := r.memory.firstTime(claim.UID, "warned of "+pv.Name)
+	isNew := r.memory.markOnce(claim.UID, "warned of "+pv.Name)
 	if isNew {
 		r.events.Record(claim, event)
 	}
@@ -278,38 +288,38 @@ func (r *Rebinder) warnOnce(
 }
 
 func (r *Rebinder) countPassedOver(claim *corev1.PersistentVolumeClaim) {
-	if r.memory.firstTime(claim.UID, resultPassedOver) {
+	if r.memory.markOnce(claim.UID, resultPassedOver) {
 		r.metrics.Results.WithLabelValues(resultPassedOver).Inc()
 	}
 }
 
 // decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In
 // node deployment, a node does so only if it has such a volume or is selected for the claim.
-func (r *Rebinder) decidesRebind(cached rebind.Facts) bool {
+func (r *Rebinder) decidesRebind(cachedFacts rebind.Facts) bool {
 	isHere := func(v rebind.Volume) bool { return !r.reader.OnOtherNode(v.PV) }
-	return r.reader.Node == "" || volume.SelectedNode(cached.Claim) == r.reader.Node ||
-		slices.ContainsFunc(cached.Volumes, isHere)
+	return r.reader.Node == "" || volume.SelectedNode(cachedFacts.Claim) == r.reader.Node ||
+		slices.ContainsFunc(cachedFacts.Volumes, isHere)
 }
 
 // yieldToVolumeNode keeps this node from contending for a claim that is likely to get its earlier
-// volume on another node. That node may be gone, so the wait is limited. The node that is then
-// selected decides again, and tells the user.
+// volume on another node. The other node may be gone, so this node waits only for a limited time.
+// Whichever node is selected after that wait decides again, and tells the user.
 func (r *Rebinder) yieldToVolumeNode(facts rebind.Facts) (next loop.Result, provision bool) {
 	if len(facts.Volumes) == 0 || rebind.Decide(facts).Action == rebind.Provision {
 		return loop.Done(), true
 	}
-	if left := volumeNodePriority - r.memory.since(facts.Claim.UID, "yield"); left > 0 {
+	if left := volumeNodePriority - r.memory.waitedFor(facts.Claim.UID, "yield"); left > 0 {
 		return loop.RequeueAfter(left), false
 	}
 	return loop.Done(), true
 }
 
-// awaitVolumeNode makes the claim wait until the sidecar on the node of pv reserves pv for it. No
-// other node does that, because a claim that is bound to the volume of a lost node would be stuck.
+// awaitVolumeNode makes the claim wait until the sidecar on the node of pv reserves pv for the claim.
+// No other node may reserve pv. If the node of pv were lost, the claim would be stuck with its volume.
 func (r *Rebinder) awaitVolumeNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume,
 ) loop.Result {
-	if left := volumeNodePriority - r.memory.since(claim.UID, pv.Name); left > 0 {
+	if left := volumeNodePriority - r.memory.waitedFor(claim.UID, pv.Name); left > 0 {
 		return loop.RequeueAfter(left)
 	}
 	return r.rebindFailed(ctx, claim, fmt.Errorf(
@@ -317,9 +327,9 @@ func (r *Rebinder) awaitVolumeNode(
 		pv.Name, rebind.FreshVolumeAdvice(claim)))
 }
 
-// printsRights is the advice that follows the name of a missing permission. It doesn't name one of
+// rbacAdvice is the advice that follows the name of a missing permission. It doesn't name one of
 // our manifests, which wouldn't help somebody who uses a Helm chart.
-var printsRights = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
+var rbacAdvice = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
 	hint.Command(hint.PrintRights())
 
 func errNoNamespaceRight(facts rebind.Facts, err error) error {
@@ -329,12 +339,12 @@ func errNoNamespaceRight(facts rebind.Facts, err error) error {
 	}
 	return fmt.Errorf("the sidecar needs permission to get namespaces. The PVC gets its earlier volume %v only if that is not "+
 		"older than the namespace. %s. %s. The API server returned: %w",
-		names, printsRights, rebind.FreshVolumeAdvice(facts.Claim), err)
+		names, rbacAdvice, rebind.FreshVolumeAdvice(facts.Claim), err)
 }
 
 func errNoPatchRight(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
 	return fmt.Errorf("the sidecar needs permission to patch persistentvolumes. Without it, the PVC cannot get its earlier volume %s. "+
-		"%s. %s. The API server returned: %w", pv.Name, printsRights, rebind.FreshVolumeAdvice(claim), err)
+		"%s. %s. The API server returned: %w", pv.Name, rbacAdvice, rebind.FreshVolumeAdvice(claim), err)
 }
 
 func errPatchRejected(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) error {
@@ -350,8 +360,8 @@ func eventAwaitsVolume(cause error) provisioning.Event {
 	}
 }
 
-// The Warnings below set FromProvisioner, which gives them another event source than failed
-// attempts. Otherwise many earlier failures could get them dropped as spam.
+// The Warnings below set FromProvisioner, so their event source differs from that of failed
+// attempts. With the same source, the spam filter could drop them after many failures.
 
 func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{

@@ -19,12 +19,12 @@ import (
 type Rebinder struct {
 	reader   *lookup.Reader
 	pvAccess *cluster.Access
-	// waiting is nil if the informers don't implement WaitingClaims.
-	waiting WaitingClaims
-	events  *events.Recorder
-	states  *claimstate.Table
-	claims  *loop.Loop[types.UID]
-	metrics Metrics
+	// waitingClaims is nil if the informers don't implement WaitingClaims.
+	waitingClaims WaitingClaims
+	events        *events.Recorder
+	states        *claimstate.Table
+	claimQueue    *loop.Loop[types.UID]
+	metrics       Metrics
 
 	memory memory
 }
@@ -39,22 +39,23 @@ type Metrics struct {
 	ForgetFailure func(claim types.UID)
 }
 
-// New returns a Rebinder that adds claims to the given workqueue. waiting may be nil.
+// New returns a Rebinder that adds claims to the given workqueue. waitingClaims may be nil.
 func New(
-	parts *shared.Parts, waiting WaitingClaims, states *claimstate.Table, claims *loop.Loop[types.UID], metrics Metrics,
+	parts *shared.Parts, waitingClaims WaitingClaims, states *claimstate.Table,
+	claimQueue *loop.Loop[types.UID], metrics Metrics,
 ) *Rebinder {
 	return &Rebinder{
-		reader:   parts.Reader,
-		pvAccess: parts.PVAccess,
-		waiting:  waiting,
-		events:   parts.Events,
-		states:   states,
-		claims:   claims,
-		metrics:  metrics,
+		reader:        parts.Reader,
+		pvAccess:      parts.PVAccess,
+		waitingClaims: waitingClaims,
+		events:        parts.Events,
+		states:        states,
+		claimQueue:    claimQueue,
+		metrics:       metrics,
 	}
 }
 
-// Watches reports whether the Rebinder still remembers the claim.
+// Watches reports whether the Rebinder still remembers the claim. Tests use it to detect leaks.
 func (r *Rebinder) Watches(claim types.UID) bool { return r.memory.get(claim).name.Name != "" }
 
 // These are the values of the label "result" of Metrics.Results.

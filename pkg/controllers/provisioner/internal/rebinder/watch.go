@@ -28,17 +28,17 @@ type WaitingClaims interface {
 
 var _ WaitingClaims = (*cluster.Informers)(nil)
 
-// OnClass queues the pending claims of a class that rebinds, or did so before the change. The
-// handler for waiting claims also sees the claims of other drivers, so it isn't registered until a
-// class rebinds or has a delete delay.
+// OnClass queues the pending claims of a class that rebinds, or that did so before the change.
 func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass) {
 	keepsVolumes := rebind.KeepsVolumes(r.reader.Settings, old) || rebind.KeepsVolumes(r.reader.Settings, now)
-	if r.waiting == nil || !keepsVolumes {
+	if r.waitingClaims == nil || !keepsVolumes {
 		return
 	}
 
-	r.memory.listening.Do(func() {
-		if _, err := r.waiting.OnWaitingClaim(r.onWaitingClaim); err != nil {
+	// The handler for waiting claims also sees the claims of other drivers, so it isn't registered
+	// until a class rebinds or has a delete delay.
+	r.memory.registerOnce.Do(func() {
+		if _, err := r.waitingClaims.OnWaitingClaim(r.onWaitingClaim); err != nil {
 			klog.FromContext(ctx).V(2).Info("Not watching pending PVCs, the caches have stopped", "reason", err.Error())
 		}
 	})
@@ -47,13 +47,12 @@ func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass
 		return
 	}
 	r.memory.inUse.Store(true)
-	for _, claim := range r.waiting.WaitingClaimsOf(cmp.Or(now, old).Name) {
-		r.queueRebinding(claim)
+	for _, claim := range r.waitingClaims.WaitingClaimsOf(cmp.Or(now, old).Name) {
+		r.watchAndQueue(claim)
 	}
 }
 
-// onWaitingClaim queues a claim that has become Bound. It also queues the waiting claims that the
-// provisioner's own handler skips, because they name a volume, another node, or no provisioner yet.
+// onWaitingClaim handles a change of a claim that isn't Bound, or wasn't Bound before the change.
 func (r *Rebinder) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
 	if now == nil {
 		r.memory.forget(old.UID)
@@ -66,17 +65,20 @@ func (r *Rebinder) onWaitingClaim(old, now *corev1.PersistentVolumeClaim) {
 	case rebind.IsBound(now):
 		r.onBound(old)
 	case ofOtherNode, !r.reader.Settings.Ours(now), now.Spec.VolumeName != "":
-		r.wakeRebinding(now)
+		// The provisioner's own handler skips a claim that names another node, doesn't name this
+		// driver yet, or names a volume. Such a claim may still get an earlier volume.
+		r.queueIfRebinding(now)
 	}
 }
 
-// onBound queues a claim for Conclude. before is its last version that was not Bound.
-func (r *Rebinder) onBound(before *corev1.PersistentVolumeClaim) {
-	if rebind.KeepsVolumes(r.reader.Settings, r.reader.Cache.Class(volume.ClassName(before))) {
-		r.memory.watch(before)
+// onBound queues a claim that has become Bound, so that Conclude reports on its earlier volumes.
+// beforeBound is the last version of the claim that wasn't Bound.
+func (r *Rebinder) onBound(beforeBound *corev1.PersistentVolumeClaim) {
+	if rebind.KeepsVolumes(r.reader.Settings, r.reader.Cache.Class(volume.ClassName(beforeBound))) {
+		r.memory.watch(beforeBound)
 	}
-	if r.memory.update(before.UID, func(w *watchedClaim) { w.beforeBound = before }) {
-		r.claims.Add(before.UID)
+	if r.memory.update(beforeBound.UID, func(w *watchedClaim) { w.beforeBound = beforeBound }) {
+		r.claimQueue.Add(beforeBound.UID)
 	}
 }
 
@@ -86,29 +88,30 @@ func (r *Rebinder) OnPV(old, now *corev1.PersistentVolume) {
 	if !r.memory.inUse.Load() { // No class rebinds. OnClass queues the claims once one does.
 		return
 	}
+
 	if isResync := old == now; !isResync {
 		r.memory.pvChanged.Store(new(time.Now()))
 	}
 	for _, pv := range [...]*corev1.PersistentVolume{old, now} {
 		if pv != nil && pv.Spec.ClaimRef != nil && r.classRebinds(storagehelpers.GetPersistentVolumeClass(pv)) {
-			r.wakeRebinding(r.reader.Cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name))
+			r.queueIfRebinding(r.reader.Cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name))
 		}
 	}
 }
 
-// wakeRebinding queues the claim, which may be nil, if it waits for a volume and its class rebinds.
-func (r *Rebinder) wakeRebinding(claim *corev1.PersistentVolumeClaim) {
+// queueIfRebinding queues the claim, which may be nil, if it waits for a volume and its class rebinds.
+func (r *Rebinder) queueIfRebinding(claim *corev1.PersistentVolumeClaim) {
 	if rebind.IsWaiting(claim) && r.classRebinds(volume.ClassName(claim)) {
-		r.queueRebinding(claim)
+		r.watchAndQueue(claim)
 	}
 }
 
-func (r *Rebinder) queueRebinding(claim *corev1.PersistentVolumeClaim) {
+func (r *Rebinder) watchAndQueue(claim *corev1.PersistentVolumeClaim) {
 	// A claim with an unfinished CreateVolume operation isn't queued, because it would repeat its
 	// call before the end of its backoff.
 	if !r.states.HasOperation(claim.UID) {
 		r.memory.watch(claim)
-		r.claims.Add(claim.UID)
+		r.claimQueue.Add(claim.UID)
 	}
 }
 
@@ -124,15 +127,17 @@ func (r *Rebinder) cachedClaim(name types.NamespacedName, uid types.UID) *corev1
 	return nil
 }
 
-// Forget drops a claim that the provisioner can't find, unless it merely names no provisioner yet.
+// Forget is called when the provisioner can't find a claim. It forgets the claim only if the claim
+// is really gone, because the provisioner also can't find a claim that names no provisioner yet.
 func (r *Rebinder) Forget(uid types.UID) {
 	if name := r.memory.get(uid).name; name.Name != "" && r.cachedClaim(name, uid) == nil {
 		r.memory.forget(uid)
 	}
 }
 
-// OnClaimDeleted remembers the PV of a deleted claim if the cache doesn't show their binding. It may
-// just have been saved or bound, and the next claim of that name would otherwise get an empty volume.
+// OnClaimDeleted remembers the PV of a deleted claim if the cache doesn't show that the two were
+// bound. The PV may just have been saved or bound. If the Rebinder overlooked that PV, the next
+// claim with the same name would get an empty volume.
 func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	if deleted.Spec.VolumeName == "" {
 		return
@@ -143,8 +148,8 @@ func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	// The claim's own class isn't checked, because a chart may have removed it along with the claim.
 	mayBeMissed := r.memory.inUse.Load() && !showsBinding
 	if r.reader.Node != "" {
-		// With --node-deployment, the cache drops the Bound PVs of other nodes, and doesn't list them
-		// again when their class begins to rebind. It is only sure to have this PV once it is Released.
+		// With --node-deployment, the cache drops the Bound PVs of other nodes, and doesn't list
+		// them again when their class begins to rebind. Only a Released PV is sure to be cached.
 		class := r.reader.Cache.Class(volume.ClassName(deleted))
 		ofOtherDriver := class != nil && !r.reader.Settings.Serves(class.Provisioner)
 		showsRelease := showsBinding && pv.Status.Phase == corev1.VolumeReleased

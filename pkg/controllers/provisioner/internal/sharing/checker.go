@@ -16,25 +16,25 @@ import (
 // returns the same handle or directory for several requests. It compares the volume with existing
 // PersistentVolumes, and with volumes that are being created or deleted. It is safe for concurrent use.
 type Checker struct {
-	reader    *lookup.Reader
-	events    *events.Recorder
-	states    *claimstate.Table
-	claims    *loop.Loop[types.UID]
-	deletions *deletions.Tracker
-	machine   provisioning.Machine
+	reader     *lookup.Reader
+	events     *events.Recorder
+	states     *claimstate.Table
+	claimQueue *loop.Loop[types.UID]
+	deletions  *deletions.Tracker
+	machine    provisioning.Machine
 }
 
 // New returns a Checker that adds claims to the given workqueue when they should be retried.
 func New(
-	parts *shared.Parts, states *claimstate.Table, claims *loop.Loop[types.UID],
+	parts *shared.Parts, states *claimstate.Table, claimQueue *loop.Loop[types.UID],
 	tracker *deletions.Tracker, machine provisioning.Machine,
 ) *Checker {
 	return &Checker{
-		reader:    parts.Reader,
-		events:    parts.Events,
-		states:    states,
-		claims:    claims,
-		deletions: tracker,
-		machine:   machine,
+		reader:     parts.Reader,
+		events:     parts.Events,
+		states:     states,
+		claimQueue: claimQueue,
+		deletions:  tracker,
+		machine:    machine,
 	}
 }

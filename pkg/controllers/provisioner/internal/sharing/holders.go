@@ -26,34 +26,34 @@ func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisionin
 // isUpcoming reports whether the driver may be working on the volume, or its PV is being saved.
 func (c *Checker) isUpcoming(other claimstate.Volume) bool {
 	// A claim that is itself waiting for a deletion must not block that deletion, not even while it
-	// checks whether its wait is over.
+	// checks whether its wait is over. A volume has a rank once the driver has returned it.
 	if isReturned := other.Rank != 0; !isReturned && c.deletions.IsWaiting(other.UID) {
 		return false
 	}
 
-	open, isOpen := other.State.(provisioning.Uncertain)
-	if !isOpen {
+	uncertain, isUncertain := other.State.(provisioning.Uncertain)
+	if !isUncertain {
 		return true
 	}
-	// The claim is between two calls, and may keep failing until another volume is deleted. So it
-	// counts only until its last unanswered call can be assumed to have ended in the driver.
-	return open.Calls.Wait(time.Now(), c.machine.Spacing(open.Plan)) > 0
+	// The claim is between two calls, and may keep failing until another volume is deleted. So its
+	// volume counts only until the last unanswered call has presumably ended in the driver.
+	return uncertain.Calls.Wait(time.Now(), c.machine.Spacing(uncertain.Plan)) > 0
 }
 
 // volumesSharing returns the volumes of other claims that may have the data of v and for which
-// counts returns true. It leaves out the saved volumes whose PersistentVolume is in the cache.
+// include returns true. It leaves out the saved volumes whose PersistentVolume is in the cache.
 func (c *Checker) volumesSharing(
-	v provisioning.Volume, claim types.UID, counts func(claimstate.Volume) bool,
-) (sharing []provisioning.Volume) {
+	v provisioning.Volume, claim types.UID, include func(claimstate.Volume) bool,
+) (found []provisioning.Volume) {
 	for _, other := range c.states.Sharing(v, claim) {
 		if _, saved := other.State.(provisioning.Saved); saved && c.reader.Cache.PV(other.Name) != nil {
 			continue
 		}
-		if counts(other) {
-			sharing = append(sharing, other.Volume)
+		if include(other) {
+			found = append(found, other.Volume)
 		}
 	}
-	return sharing
+	return found
 }
 
 // VolumeOf describes the volume with the handle, which the driver has returned for the plan and
@@ -68,12 +68,12 @@ func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.
 	return v
 }
 
-// CheckUnused returns an error if doomed, a volume that was created for the claim and is about to
-// be deleted, may have data that somebody needs. It also returns an error if that is unknown.
-func (c *Checker) CheckUnused(ctx context.Context, doomed provisioning.Volume, claim types.UID) error {
+// CheckUnused returns an error if target may have data that somebody needs, or if that is unknown.
+// target is a volume that was created for the claim and is about to be deleted.
+func (c *Checker) CheckUnused(ctx context.Context, target provisioning.Volume, claim types.UID) error {
 	var saved []provisioning.Volume
-	upcoming := c.Upcoming(doomed, claim)
-	pv, err := c.reader.PV(ctx, doomed.Name) // Another process may just have saved it.
+	upcoming := c.Upcoming(target, claim)
+	pv, err := c.reader.PV(ctx, target.Name) // Another process may just have saved it.
 	if err != nil {
 		return err
 	}
@@ -81,22 +81,23 @@ func (c *Checker) CheckUnused(ctx context.Context, doomed provisioning.Volume, c
 		saved = append(saved, c.reader.VolumeOf(pv))
 	}
 
-	if err := provisioning.CheckUnused(doomed, slices.Concat(upcoming, saved)); err != nil {
+	if err := provisioning.CheckUnused(target, slices.Concat(upcoming, saved)); err != nil {
 		return err
 	}
-	return c.reader.CheckVolumeUnused(ctx, doomed)
+	return c.reader.CheckVolumeUnused(ctx, target)
 }
 
 // dataHolder is a PersistentVolume that may have the data of a volume. It is zero if there is none.
 type dataHolder struct {
-	pvName  string
+	pvName string
+	// certain is false if the PersistentVolume only might have the data.
 	certain bool
 }
 
-// holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume. A
-// holder only avoids a report to the administrator or shortens a pause, so read errors are ignored.
+// holderOfData returns the PersistentVolume with the handle or the directory of the claim's volume. It
+// ignores read errors, because a holder only avoids a report to the administrator or shortens a pause.
 func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, handle string) dataHolder {
-	if name, _ := c.holderOf(ctx, plan, handle); name != "" {
+	if name, _ := c.holderOfHandle(ctx, plan, handle); name != "" {
 		return dataHolder{pvName: name, certain: true}
 	}
 
@@ -112,9 +113,9 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 	return doubtful
 }
 
-// holderOf returns the name of another claim's PersistentVolume that has the handle, or "" if there is
-// none. That includes a PersistentVolume that is about to be saved, if its volume was ready first.
-func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
+// holderOfHandle returns the name of another claim's PersistentVolume that has the handle, or "". A
+// PersistentVolume that is about to be saved counts too, if its volume was ready first.
+func (c *Checker) holderOfHandle(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
 	own := c.states.VolumeOf(plan.Claim.UID)
 	cameFirst := func(other claimstate.Volume) bool {
 		// A volume has no rank until it is ready to be saved, and so comes after all that have one.
@@ -128,8 +129,8 @@ func (c *Checker) holderOf(ctx context.Context, plan *provisioning.Plan, handle 
 	isOfOtherClaim := func(pv *corev1.PersistentVolume) bool {
 		return pv.Name != own.Name && !c.reader.Settings.IsVolumeOf(pv, plan.Claim.UID, "", c.reader.Translator)
 	}
-	// A cached PersistentVolume counts even if it no longer exists, because the volume may then
-	// have been deleted since the driver returned it.
+	// Look in the cache first. A cached PersistentVolume counts even if it no longer exists,
+	// because its volume may then have been deleted since the driver returned the handle.
 	pvs := c.reader.PVsByHandle(handle)
 	if !slices.ContainsFunc(pvs, isOfOtherClaim) {
 		var err error
@@ -151,6 +152,6 @@ func (c *Checker) wasRemovedDuringCall(plan *provisioning.Plan, handle string) b
 // OnPVRemoved queues the claims that couldn't have their volume because pv had it.
 func (c *Checker) OnPVRemoved(pv *corev1.PersistentVolume) {
 	for _, claim := range c.states.NoteRemoved(pv.Name, c.reader.HandleOf(pv)) {
-		c.claims.Add(claim)
+		c.claimQueue.Add(claim)
 	}
 }

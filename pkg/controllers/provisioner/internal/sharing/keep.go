@@ -13,10 +13,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file handles leftovers that must be kept. A leftover is a volume that CreateVolume has
-// returned but that won't be bound to its claim, and guard.Leftover keeps it if it may hold
-// somebody's data. The functions here return the state machine's input that ends the operation.
-// They delete nothing, and only decide what the user is told and when the claim is retried.
+// This file handles leftovers that must be kept. A leftover is a volume that CreateVolume has returned
+// but that won't be bound to its claim. guard.Leftover.Judge decides to keep a leftover if it may hold
+// somebody's data. The functions here return the state machine's input that ends the operation. They
+// delete nothing, and only decide what the user is told and when the claim is retried.
 
 // KeepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported to the
 // administrator, unless a PersistentVolume is known to have its data.
@@ -35,7 +35,7 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) pro
 
 // LeaveTo ends an operation whose claim doesn't need the volume, and leaves the data to the named PV.
 func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
-	if !c.isSpent(pvName) {
+	if !c.isBeingRemoved(pvName) {
 		return provisioning.VolumeInUse{Err: provisioning.InUseBy(pvName, handle)}
 	}
 
@@ -43,9 +43,9 @@ func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 	return provisioning.Abandoned{Reason: provisioning.ReportShared, Cause: fmt.Sprintf(cause, pvName, handle)}
 }
 
-// isSpent reports whether a PersistentVolume only awaits its removal. If a call has recreated its
-// volume, nothing would ever delete that volume, so it has to be reported.
-func (c *Checker) isSpent(pvName string) bool {
+// isBeingRemoved reports whether a PersistentVolume is about to vanish and won't delete its volume
+// anymore. If a call has recreated that volume, nothing would ever delete it, so it must be reported.
+func (c *Checker) isBeingRemoved(pvName string) bool {
 	pv := c.reader.Cache.PV(pvName)
 	return pv != nil && (c.deletions.HasErased(pv.UID) || guard.HasGivenUp(pv))
 }
@@ -66,14 +66,14 @@ func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) p
 
 // KeepUnusable ends an operation whose volume doesn't fit its request. A claim that still needs a
 // volume gets a Warning, and pauses as it does after an invalid request. If report isn't nil, the
-// caller must make that report before the operation ends.
+// caller must deliver that report to the administrator before the operation ends.
 func (c *Checker) KeepUnusable(
 	ctx context.Context, leftover guard.Leftover, standing provisioning.Standing,
-) (in provisioning.Input, report *provisioning.Report) {
+) (input provisioning.Input, report *provisioning.Report) {
 	plan := leftover.Operation.Plan
 	fate := leftover.Judge()
-	// Orphaned means that the claim no longer needs the volume. An imported volume is an exception
-	// here, because the state machine has its own report for it.
+	// Orphaned means that the claim no longer needs the volume. KeepUnneeded handles that case,
+	// except for a volume that may have been imported, which the state machine reports by itself.
 	if standing == provisioning.Orphaned && fate != guard.KeepImported {
 		return c.KeepUnneeded(ctx, leftover), nil
 	}
@@ -83,8 +83,9 @@ func (c *Checker) KeepUnusable(
 	warning := unusableWarning(leftover, holder)
 	switch fate {
 	case guard.KeepTruncated:
-		// If no PersistentVolume is known to have the volume, an earlier call of this operation
-		// that got no answer has probably created it.
+		// The driver may have truncated the name and returned another claim's volume. But if an earlier
+		// call of this operation got no answer, and no PersistentVolume is known to have the volume,
+		// then that call has probably created the volume.
 		if leftover.Operation.Progress.Open && !holder.certain {
 			report = c.reportKept(leftover)
 		}
@@ -93,7 +94,8 @@ func (c *Checker) KeepUnusable(
 			return c.withholdTruncated(plan, holder.pvName, warning, standing), report
 		}
 	case guard.KeepOlder, guard.KeepReused:
-		// This is usual if a claim is deleted and immediately recreated with a larger size.
+		// The volume may be older than the request. Its PersistentVolume often vanishes during the
+		// call if a claim is deleted and immediately recreated with a larger size.
 		if c.wasRemovedDuringCall(plan, leftover.Handle) {
 			const format = "%w; the PersistentVolume of volume %q was deleted during the call, so the request is repeated"
 			return withhold(fmt.Errorf(format, leftover.Flaw, leftover.Handle)), nil
@@ -162,8 +164,8 @@ func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle
 	if orphan.Volume.Directory.Known || orphan.Volume.Handle != "" {
-		isSpent := func(other provisioning.Volume) bool { return c.isSpent(other.Name) }
-		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isSpent)
+		isBeingRemoved := func(other provisioning.Volume) bool { return c.isBeingRemoved(other.Name) }
+		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isBeingRemoved)
 	}
 	return orphan.End()
 }

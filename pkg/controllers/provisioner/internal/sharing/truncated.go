@@ -16,7 +16,7 @@ import (
 const cutNameAdvice = "driver probably keeps only the first characters of the name %q: " +
 	"shorten or remove --volume-name-template, or lower --volume-name-max-length to what the driver keeps"
 
-// HasEarlierName reports whether the current flags would give the volume another name than the plan's.
+// HasEarlierName reports whether the current flags would give the plan's volume a different name.
 func (c *Checker) HasEarlierName(plan *provisioning.Plan) bool {
 	name, err := c.reader.Settings.ClaimVolumeName(plan.Claim)
 	return err == nil && name != plan.VolumeName()
@@ -37,14 +37,14 @@ func (c *Checker) WithholdIfTaken(
 		return nil
 	}
 
-	holder, err := c.holderOf(ctx, s.Plan, s.Handle)
+	holder, err := c.holderOfHandle(ctx, s.Plan, s.Handle)
 	switch {
 	case err != nil:
 		return provisioning.PVRefused{Err: err, Orphaned: standing == provisioning.Orphaned}
 	case holder == "":
 		return nil
-	case standing == provisioning.Orphaned && c.isSpent(holder):
-		return c.LeaveTo(holder, s.Handle)
+	case standing == provisioning.Orphaned && c.isBeingRemoved(holder):
+		return c.LeaveTo(holder, s.Handle) // Neither the claim nor the holder needs the volume.
 	}
 	return c.withholdTruncated(s.Plan, holder, provisioning.InUseBy(holder, s.Handle), standing)
 }

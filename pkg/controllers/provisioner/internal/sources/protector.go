@@ -29,13 +29,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// recheckProtected is the delay before a snapshot that got the finalizer is checked for claims that
-// need it. The claim may have been deleted before the finalizer was added, and then no event follows.
+// recheckProtected is how long after adding the finalizer to a snapshot the Protector checks that a
+// claim still needs the snapshot. The claim may have been deleted just before the finalizer was
+// added, and then no event would trigger the check.
 const recheckProtected = 5 * time.Second
 
-// Protector adds a finalizer to the PVC or VolumeSnapshot that a new volume is copied from, and removes
-// it from snapshots that no claim needs any more. The controller cloneprotect removes it from PVCs, and
-// snapshotprotect from snapshots that this process doesn't know of. It is safe for concurrent use.
+// Protector adds a finalizer to the PVC or VolumeSnapshot that a new volume is copied from. It also
+// removes the finalizer from a snapshot that no claim needs anymore. Two other controllers remove
+// the remaining finalizers: cloneprotect handles PVCs, and snapshotprotect handles the snapshots
+// that this process doesn't know of. A Protector is safe for concurrent use.
 type Protector struct {
 	client    kubernetes.Interface
 	snapshots snapclientset.Interface
@@ -54,9 +56,9 @@ type Protector struct {
 	claimByUID func(uid types.UID) *corev1.PersistentVolumeClaim
 
 	mu sync.Mutex
-	// due has the snapshots that lose their finalizer as soon as no claim holds them. The value is the
-	// snapshot's UID from a plan, or "" for an unread snapshot, which may belong to another driver.
-	due map[types.NamespacedName]types.UID
+	// toRelease has the snapshots that lose their finalizer as soon as no claim holds them. The value
+	// is the snapshot's UID, or "" if the snapshot hasn't been read and may belong to another driver.
+	toRelease map[types.NamespacedName]types.UID
 }
 
 // Claims is the cache of claims.
@@ -74,17 +76,16 @@ var _ waitingIndex = (*cluster.Informers)(nil)
 
 // NewProtector returns a Protector. Failed removals of a finalizer are retried only by Run.
 func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) (*Protector, error) {
-	s := &Protector{
-		client:    parts.Reader.Client,
-		snapshots: parts.Reader.Snapshots,
-		cache:     parts.Reader.Cache,
-		settings:  parts.Reader.Settings,
-		node:      parts.Reader.Node,
-		due:       map[types.NamespacedName]types.UID{},
-
+	p := &Protector{
+		client:     parts.Reader.Client,
+		snapshots:  parts.Reader.Snapshots,
+		cache:      parts.Reader.Cache,
+		settings:   parts.Reader.Settings,
+		node:       parts.Reader.Node,
+		toRelease:  map[types.NamespacedName]types.UID{},
 		claimByUID: claims.ClaimByUID,
 	}
-	s.HasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
+	p.HasVolume = func(claim *corev1.PersistentVolumeClaim) bool {
 		_, saved := states.Get(claim.UID).(provisioning.Saved) // The claim may not be bound yet.
 		return claim.Spec.VolumeName != "" || saved || parts.Reader.ProvisionedPV(claim) != nil
 	}
@@ -93,51 +94,53 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 	if index, ok := claims.(waitingIndex); ok {
 		bySource = index.WaitingClaimsBySource
 	}
-	s.users = protection.Users{
+	p.users = protection.Users{
 		Claims: func(key string) []*corev1.PersistentVolumeClaim {
-			return slices.DeleteFunc(slices.Clone(bySource(key)), s.HasVolume)
+			return slices.DeleteFunc(slices.Clone(bySource(key)), p.HasVolume)
 		},
 		IgnoreOrphans: true,
 	}
 	if parts.Reader.Settings.CrossNamespace {
-		s.users.Grants = parts.Reader.Cache.Grants
+		p.users.Grants = parts.Reader.Cache.Grants
 	}
 
 	var err error
-	s.queue, err = loop.New(loop.Config[types.NamespacedName]{
+	p.queue, err = loop.New(loop.Config[types.NamespacedName]{
 		Name:       "snapshotprotection",
 		Workers:    1,
 		RetryStart: parts.RetryStart,
 		RetryMax:   parts.RetryMax,
 	})
-	return s, err
+	return p, err
 }
 
-// Run removes finalizers from snapshots until stop ends.
-func (s *Protector) Run(stop, work context.Context) { s.queue.Run(stop, work, s.sync) }
+// Run removes finalizers from snapshots until stopCtx ends.
+func (p *Protector) Run(stopCtx, workCtx context.Context) { p.queue.Run(stopCtx, workCtx, p.sync) }
 
-// Protect adds the finalizer to the plan's data source. asRead is the source snapshot if it was
-// just read, and otherwise nil. outstanding means that an earlier call may have created the volume.
-// Protect then returns no error, because the operation must continue even if its source is deleted.
-func (s *Protector) Protect(
-	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
+// Protect adds the finalizer to the plan's data source. justRead is the source snapshot if the
+// caller has just read it, and otherwise nil. volumeMayExist means that an earlier call may have
+// created the volume. Protect then returns no error, because the operation must continue even if
+// its source is deleted.
+func (p *Protector) Protect(
+	ctx context.Context, plan *provisioning.Plan, justRead *snapv1.VolumeSnapshot, volumeMayExist bool,
 ) error {
 	ref := plan.Source
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+
 	var err error
 	switch ref.Kind {
 	case source.None, source.Populator:
 		return nil
 	case source.Claim:
-		err = s.protectClaim(ctx, name, plan.SourceUID)
+		err = p.protectClaim(ctx, name, plan.SourceUID)
 	case source.Snapshot:
 		// A claim that is bound or deleted holds no snapshot, so repeating its request must not add
 		// the finalizer again.
-		if outstanding && claimstate.IsBoundOrDeleted(s.claimByUID(plan.Claim.UID)) {
+		if volumeMayExist && claimstate.IsBoundOrDeleted(p.claimByUID(plan.Claim.UID)) {
 			return nil
 		}
 
-		err = s.protectSnapshot(ctx, name, plan.SourceUID, asRead)
+		err = p.protectSnapshot(ctx, name, plan.SourceUID, justRead)
 		if apierrors.IsForbidden(err) {
 			klog.FromContext(ctx).Info(
 				"Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io",
@@ -145,55 +148,54 @@ func (s *Protector) Protect(
 			return nil
 		}
 		if !errors.Is(err, cluster.ErrGone) { // Even a write that failed may have taken effect.
-			s.setDue(name, plan.SourceUID)
-			s.queue.AddAfter(name, recheckProtected)
+			p.markForRelease(name, plan.SourceUID)
+			p.queue.AddAfter(name, recheckProtected)
 		}
 	}
 
-	if err == nil || outstanding {
+	if err == nil || volumeMayExist {
 		return nil
 	}
 	return fmt.Errorf("protect %s %s/%s as data source: %w", ref.KindName, ref.Namespace, ref.Name, err)
 }
 
-func (s *Protector) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
-	// Skip the write if the cache shows the finalizer. The cache isn't trusted for a source that is
-	// being deleted, because that may just have lost the finalizer.
-	cached := s.cache.Claim(name.Namespace, name.Name)
+func (p *Protector) protectClaim(ctx context.Context, name types.NamespacedName, uid types.UID) error {
+	// Skip the write if the cache shows the finalizer. The cache isn't trusted if the source is
+	// being deleted, because such a source may just have lost the finalizer.
+	cached := p.cache.Claim(name.Namespace, name.Name)
 	if cached != nil && cached.UID == uid && cached.DeletionTimestamp == nil &&
 		slices.Contains(cached.Finalizers, wellknown.FinalizerCloneSource) {
 		return nil
 	}
 
-	_, err := cluster.UpdateClaim(ctx, s.client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
+	_, err := cluster.UpdateClaim(ctx, p.client, name, uid, func(live *corev1.PersistentVolumeClaim) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerCloneSource)
 		return changed
 	})
 	return err
 }
 
-// protectSnapshot adds the finalizer by updating asRead. It reads the snapshot again only if asRead
-// is nil or the update conflicts.
-func (s *Protector) protectSnapshot(
-	ctx context.Context, name types.NamespacedName, uid types.UID, asRead *snapv1.VolumeSnapshot,
+// protectSnapshot adds the finalizer. It reads the snapshot only if justRead is nil or outdated.
+func (p *Protector) protectSnapshot(
+	ctx context.Context, name types.NamespacedName, uid types.UID, justRead *snapv1.VolumeSnapshot,
 ) error {
-	if asRead != nil {
-		finalizers, changed := cluster.AddFinalizer(asRead.Finalizers, wellknown.FinalizerSnapshotSource)
+	if justRead != nil {
+		finalizers, changed := cluster.AddFinalizer(justRead.Finalizers, wellknown.FinalizerSnapshotSource)
 		// A snapshot that is being deleted can't get a new finalizer. Planning has already found
 		// that it may be restored anyway.
-		if !changed || asRead.DeletionTimestamp != nil {
+		if !changed || justRead.DeletionTimestamp != nil {
 			return nil
 		}
-		protected := asRead.DeepCopy()
+		protected := justRead.DeepCopy()
 		protected.Finalizers = finalizers
-		_, err := s.snapshots.SnapshotV1().VolumeSnapshots(name.Namespace).Update(ctx, protected, metav1.UpdateOptions{})
+		_, err := p.snapshots.SnapshotV1().VolumeSnapshots(name.Namespace).Update(ctx, protected, metav1.UpdateOptions{})
 		if !apierrors.IsConflict(err) {
 			return err
 		}
 	}
 
 	var tooLate bool
-	_, err := cluster.UpdateSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
+	_, err := cluster.UpdateSnapshot(ctx, p.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (changed bool) {
 		live.Finalizers, changed = cluster.AddFinalizer(live.Finalizers, wellknown.FinalizerSnapshotSource)
 		tooLate = changed && live.DeletionTimestamp != nil
 		return changed && !tooLate
@@ -204,35 +206,35 @@ func (s *Protector) protectSnapshot(
 	return err
 }
 
-// Release removes the finalizer from the plan's data source if that is a snapshot, as soon as no
-// other claim needs it.
-func (s *Protector) Release(ctx context.Context, plan *provisioning.Plan) {
+// Release is called when the plan no longer needs its data source. If the source is a snapshot, its
+// finalizer is removed as soon as no other claim needs the snapshot.
+func (p *Protector) Release(ctx context.Context, plan *provisioning.Plan) {
 	if plan.Source.Kind != source.Snapshot {
 		return
 	}
 	name := types.NamespacedName{Namespace: plan.Source.Namespace, Name: plan.Source.Name}
-	s.setDue(name, plan.SourceUID)
-	if s.sync(ctx, name) != loop.Done() {
-		s.queue.Add(name)
+	p.markForRelease(name, plan.SourceUID)
+	if p.sync(ctx, name) != loop.Done() {
+		p.queue.Add(name)
 	}
 }
 
-func (s *Protector) setDue(name types.NamespacedName, uid types.UID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.due[name] = uid
+func (p *Protector) markForRelease(name types.NamespacedName, uid types.UID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.toRelease[name] = uid
 }
 
-// sync removes the finalizer from the snapshot, unless something holds it.
-func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Result {
-	s.mu.Lock()
-	uid, due := s.due[name]
-	s.mu.Unlock()
-	if !due {
+// sync removes the finalizer from a snapshot in toRelease, unless a claim still holds the snapshot.
+func (p *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Result {
+	p.mu.Lock()
+	uid, isMarked := p.toRelease[name]
+	p.mu.Unlock()
+	if !isMarked {
 		return loop.Done()
 	}
 
-	hold, err := s.releaseSnapshot(ctx, name, uid)
+	hold, err := p.releaseSnapshot(ctx, name, uid)
 	switch {
 	case err != nil:
 		klog.FromContext(ctx).V(2).Info("Cannot remove the finalizer from the snapshot",
@@ -241,58 +243,61 @@ func (s *Protector) sync(ctx context.Context, name types.NamespacedName) loop.Re
 			return loop.Requeue()
 		}
 	case hold.Claim != nil:
-		return loop.Done() // OnClaim queues the snapshot again.
+		return loop.Done() // OnClaim queues the snapshot again when that claim is bound or deleted.
 	}
 
 	// Either nothing is left to do, or the sidecar has no permission to remove the finalizer.
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.due, name)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.toRelease, name)
 	return loop.Done()
 }
 
-// releaseSnapshot removes the finalizer, or returns what holds the snapshot. If the cache shows a
-// claim that holds it, no request is sent.
-func (s *Protector) releaseSnapshot(
+// releaseSnapshot removes the finalizer, or returns the claim that holds the snapshot.
+func (p *Protector) releaseSnapshot(
 	ctx context.Context, name types.NamespacedName, uid types.UID,
 ) (protection.Hold, error) {
-	if hold, err := s.users.Hold(source.SnapshotKey(name.Namespace, name.Name), nil); err != nil || hold.Claim != nil {
+	// Ask the cache first, which needs no request. The snapshot's deletion timestamp is unknown (nil).
+	if hold, err := p.users.Hold(source.SnapshotKey(name.Namespace, name.Name), nil); err != nil || hold.Claim != nil {
 		return hold, err
 	}
-	return s.users.ReleaseSnapshot(ctx, s.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
+
+	// The callback reports whether the snapshot belongs to this driver.
+	return p.users.ReleaseSnapshot(ctx, p.snapshots, name, uid, func(live *snapv1.VolumeSnapshot) (bool, error) {
 		if uid != "" {
 			return true, nil // Planning has already checked that the snapshot belongs to this driver.
 		}
-		return protection.OwnsContent(ctx, s.snapshots, s.settings.Driver, protection.ContentName(live))
+		return protection.OwnsContent(ctx, p.snapshots, p.settings.Driver, protection.ContentName(live))
 	})
 }
 
 // OnClaim queues the source snapshot of a claim that is now bound, being deleted or gone.
-func (s *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
+func (p *Protector) OnClaim(old, now *corev1.PersistentVolumeClaim) {
 	if old == nil || old.Spec.VolumeName != "" || !claimstate.IsBoundOrDeleted(now) {
 		return
 	}
-	ref, err := source.Of(old, true)
+	ref, err := source.Of(old, true) // true accepts a source in another namespace.
 	if err != nil || ref.Kind != source.Snapshot {
 		return
 	}
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
 
-	// The claim has given up on its restore if it goes away without a volume.
-	abandoned := s.restores(old) && !s.HasVolume(old)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if _, due := s.due[name]; !due {
+	// A claim that goes away without a volume has abandoned its restore. Its snapshot is released
+	// even if it isn't in toRelease, because an earlier process may have added the finalizer.
+	abandoned := p.restores(old) && !p.HasVolume(old)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, isMarked := p.toRelease[name]; !isMarked {
 		if !abandoned {
 			return
 		}
-		s.due[name] = "" // An earlier process may have added the finalizer.
+		p.toRelease[name] = "" // The snapshot's UID is unknown.
 	}
-	s.queue.Add(name)
+	p.queue.Add(name)
 }
 
 // restores reports whether this instance is the one that restores the snapshot of the claim.
-func (s *Protector) restores(claim *corev1.PersistentVolumeClaim) bool {
-	onThisNode := s.node == "" || s.node == volume.SelectedNode(claim)
-	return s.settings.Capabilities.Snapshot && s.settings.Ours(claim) && onThisNode
+func (p *Protector) restores(claim *corev1.PersistentVolumeClaim) bool {
+	onThisNode := p.node == "" || p.node == volume.SelectedNode(claim)
+	return p.settings.Capabilities.Snapshot && p.settings.Ours(claim) && onThisNode
 }

@@ -70,9 +70,9 @@ func TestReleaseSnapshot(t *testing.T) {
 			if tc.err != nil {
 				client.PrependReactor("update", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) { return true, nil, tc.err })
 			}
-			clear(s.due)
+			clear(s.toRelease)
 			if tc.due != "" {
-				s.due[name] = tc.due
+				s.toRelease[name] = tc.due
 			}
 			if got := s.sync(t.Context(), name); got != tc.want {
 				t.Errorf("got %s, want %s", got, tc.want)
@@ -83,7 +83,7 @@ func TestReleaseSnapshot(t *testing.T) {
 				t.Fatal(err)
 			}
 			protected := slices.Contains(live.Finalizers, wellknown.FinalizerSnapshotSource)
-			if _, left := s.due[name]; left != tc.left || protected != tc.kept {
+			if _, left := s.toRelease[name]; left != tc.left || protected != tc.kept {
 				t.Errorf("due %v, protected %v", left, protected)
 			}
 		})

@@ -8,21 +8,21 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// seating limits the number of concurrent CreateVolume calls with the same key, which identifies a
-// data source (--max-creates-per-source). Each call needs one of the key's seats. A claim over the
-// limit waits in a queue and occupies no worker. When a seat becomes free, it is reserved for the
-// first claim in the queue, and wake is called for that claim.
+// keyedSemaphore limits the number of concurrent CreateVolume calls with the same key, which identifies
+// a data source (--max-creates-per-source). Each key has a fixed number of seats, and a call needs one
+// seat. A claim that finds no free seat waits in a queue and occupies no worker. When a seat becomes
+// free, it is reserved for the first claim in the queue, and wake is called for that claim.
 //
 //	tryAcquire ──▶ has a seat ── release ──▶ removed, or busy
 //	  │                 ▲
 //	  └── waits ────────┘  retries before first calls
 //
-// A driver may continue to copy data between two calls for one claim. Such a claim is busy, and
-// counts against the limit for first calls as if its call were running. It doesn't count against
-// retries, which wait only for running calls. Those have a deadline, so no retry waits forever.
+// A driver may continue to copy data between two calls for one claim. Such a claim is called busy.
+// A first call waits for busy claims as if their calls were running. A retry waits only for running
+// calls, and these have a deadline, so no retry waits forever.
 //
-// A nil *seating has no limit. It is safe for concurrent use.
-type seating struct {
+// A nil *keyedSemaphore allows every call. A keyedSemaphore is safe for concurrent use.
+type keyedSemaphore struct {
 	limit int
 	// wake is called without holding mu.
 	wake func(types.UID)
@@ -48,140 +48,142 @@ type keyState struct {
 	firstCalls []types.UID
 }
 
-// newSeating returns a seating with limit seats for each key, or nil if limit is 0.
-func newSeating(limit int, wake func(types.UID)) *seating {
+// newKeyedSemaphore returns a keyedSemaphore with limit seats per key, or nil if limit is 0.
+func newKeyedSemaphore(limit int, wake func(types.UID)) *keyedSemaphore {
 	if limit <= 0 {
 		return nil
 	}
-	return &seating{limit: limit, wake: wake, keys: map[string]*keyState{}, keyOf: map[types.UID]string{}}
+	return &keyedSemaphore{limit: limit, wake: wake, keys: map[string]*keyState{}, keyOf: map[types.UID]string{}}
 }
 
 // markBusy adds the claim as busy, because the driver may be continuing an earlier process's call.
-func (l *seating) markBusy(uid types.UID, key string) {
-	if l == nil || key == "" {
+func (k *keyedSemaphore) markBusy(uid types.UID, key string) {
+	if k == nil || key == "" {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.at(key).busy[uid] = true
-	l.keyOf[uid] = key
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.stateOf(key).busy[uid] = true
+	k.keyOf[uid] = key
 }
 
-// at returns the state of the key, and creates it if necessary. The caller holds mu.
-func (l *seating) at(key string) *keyState {
-	s := l.keys[key]
-	if s == nil {
-		s = &keyState{seats: map[types.UID]bool{}, busy: map[types.UID]bool{}}
-		l.keys[key] = s
+// stateOf returns the state of the key, and creates it if necessary. The caller holds mu.
+func (k *keyedSemaphore) stateOf(key string) *keyState {
+	state := k.keys[key]
+	if state == nil {
+		state = &keyState{seats: map[types.UID]bool{}, busy: map[types.UID]bool{}}
+		k.keys[key] = state
 	}
-	return s
+	return state
 }
 
-// tryAcquire reports whether the claim may make a call now, in which case release must be called
-// afterwards. Otherwise the claim is queued, and wake is called when it has a seat. The key "" has
-// no limit. retry is true if an earlier call for the claim may still be running.
-func (l *seating) tryAcquire(uid types.UID, key string, retry bool) bool {
-	if l == nil || key == "" {
+// tryAcquire reports whether the claim may make a call now. If it may, release must be called
+// afterwards. If not, the claim waits in a queue, and wake is called when the claim has a seat. The
+// key "" has no limit. isRetry is true if an earlier call for the claim may still be running.
+func (k *keyedSemaphore) tryAcquire(uid types.UID, key string, isRetry bool) bool {
+	if k == nil || key == "" {
 		return true
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	k.mu.Lock()
+	defer k.mu.Unlock()
 
-	state := l.at(key)
-	queue := state.queue(retry)
+	state := k.stateOf(key)
+	queue := state.queue(isRetry)
 	if slices.Contains(*queue, uid) {
 		return false // The claim keeps its place in the queue.
 	}
-	if _, holds := state.seats[uid]; holds {
-		state.seats[uid] = true
+	if _, isSeated := state.seats[uid]; isSeated {
+		state.seats[uid] = true // The call now runs.
 		return true
 	}
 
-	state.remove(uid)
-	if state.hasSeat(l.limit, retry) {
+	state.remove(uid) // The claim may be busy, or in the other queue.
+	if state.hasFreeSeat(k.limit, isRetry) {
 		state.seats[uid] = true
-		l.keyOf[uid] = key
+		k.keyOf[uid] = key
 		return true
 	}
-	if !l.draining {
+	if !k.draining {
 		*queue = append(*queue, uid)
-		l.keyOf[uid] = key
+		k.keyOf[uid] = key
 	}
 	return false
 }
 
 // release removes the claim from its seat or queue. If busy is true, the claim then counts as busy.
-func (l *seating) release(uid types.UID, busy bool) {
-	if l == nil {
+func (k *keyedSemaphore) release(uid types.UID, busy bool) {
+	if k == nil {
 		return
 	}
-	for _, next := range l.vacate(uid, busy) {
-		l.wake(next)
+	for _, next := range k.vacate(uid, busy) {
+		k.wake(next)
 	}
 }
 
-// vacate is the part of release that takes mu. It returns the claims to wake.
-func (l *seating) vacate(uid types.UID, busy bool) []types.UID {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	key, known := l.keyOf[uid]
+// vacate is the part of release that holds mu. It returns the claims for which it has reserved a seat.
+func (k *keyedSemaphore) vacate(uid types.UID, busy bool) []types.UID {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	key, known := k.keyOf[uid]
 	if !known {
 		return nil
 	}
 
-	state := l.keys[key]
+	state := k.keys[key]
 	state.remove(uid)
 	if busy {
 		state.busy[uid] = true
 	} else {
-		delete(l.keyOf, uid)
+		delete(k.keyOf, uid)
 	}
 
-	woken := state.reserve(l.limit)
+	toWake := state.reserve(k.limit)
 	if len(state.seats)+len(state.busy)+len(state.retries)+len(state.firstCalls) == 0 {
-		delete(l.keys, key)
+		delete(k.keys, key)
 	}
-	return woken
+	return toWake
 }
 
 // drain must be called when the workqueue stops, because woken claims are then no longer processed.
 // Running calls keep their seats. All other claims are removed, and must call tryAcquire again.
-func (l *seating) drain() {
-	if l == nil {
+func (k *keyedSemaphore) drain() {
+	if k == nil {
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.draining = true
-	for uid, key := range l.keyOf {
-		if s := l.keys[key]; !s.seats[uid] {
-			s.remove(uid)
-			delete(l.keyOf, uid)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	k.draining = true
+	for uid, key := range k.keyOf {
+		if state := k.keys[key]; !state.seats[uid] {
+			state.remove(uid)
+			delete(k.keyOf, uid)
 		}
 	}
-	maps.DeleteFunc(l.keys, func(_ string, s *keyState) bool { return len(s.seats) == 0 })
+	maps.DeleteFunc(k.keys, func(_ string, state *keyState) bool { return len(state.seats) == 0 })
 }
 
 // waiting returns the number of claims in the queues.
-func (l *seating) waiting() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := 0
-	for s := range maps.Values(l.keys) {
-		n += len(s.retries) + len(s.firstCalls)
+func (k *keyedSemaphore) waiting() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	count := 0
+	for state := range maps.Values(k.keys) {
+		count += len(state.retries) + len(state.firstCalls)
 	}
-	return n
+	return count
 }
 
-func (s *keyState) hasSeat(limit int, retry bool) bool {
-	if retry {
+// hasFreeSeat reports whether another call may begin. Busy claims don't hold back a retry.
+func (s *keyState) hasFreeSeat(limit int, isRetry bool) bool {
+	if isRetry {
 		return len(s.seats) < limit
 	}
 	return len(s.seats)+len(s.busy) < limit
 }
 
-func (s *keyState) queue(retry bool) *[]types.UID {
-	if retry {
+func (s *keyState) queue(isRetry bool) *[]types.UID {
+	if isRetry {
 		return &s.retries
 	}
 	return &s.firstCalls
@@ -190,9 +192,9 @@ func (s *keyState) queue(retry bool) *[]types.UID {
 // reserve reserves the free seats for claims in the queues, retries first, and returns these claims.
 func (s *keyState) reserve(limit int) []types.UID {
 	var reserved []types.UID
-	for _, retry := range []bool{true, false} {
-		for queue := s.queue(retry); len(*queue) > 0 && s.hasSeat(limit, retry); *queue = (*queue)[1:] {
-			s.seats[(*queue)[0]] = false
+	for _, isRetry := range []bool{true, false} {
+		for queue := s.queue(isRetry); len(*queue) > 0 && s.hasFreeSeat(limit, isRetry); *queue = (*queue)[1:] {
+			s.seats[(*queue)[0]] = false // The seat is reserved, but the call isn't running yet.
 			reserved = append(reserved, (*queue)[0])
 		}
 	}
@@ -202,7 +204,7 @@ func (s *keyState) reserve(limit int) []types.UID {
 func (s *keyState) remove(uid types.UID) {
 	delete(s.seats, uid)
 	delete(s.busy, uid)
-	is := func(other types.UID) bool { return other == uid }
-	s.retries = slices.DeleteFunc(s.retries, is)
-	s.firstCalls = slices.DeleteFunc(s.firstCalls, is)
+	isClaim := func(other types.UID) bool { return other == uid }
+	s.retries = slices.DeleteFunc(s.retries, isClaim)
+	s.firstCalls = slices.DeleteFunc(s.firstCalls, isClaim)
 }

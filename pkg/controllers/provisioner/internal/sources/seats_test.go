@@ -15,7 +15,7 @@ func TestLimiter(t *testing.T) {
 	for range 200 {
 		limit := 1 + random.IntN(3)
 		woken := map[types.UID]bool{}
-		l := newSeating(limit, func(uid types.UID) { woken[uid] = true })
+		l := newKeyedSemaphore(limit, func(uid types.UID) { woken[uid] = true })
 		for range 60 {
 			uid := types.UID(fmt.Sprint(random.IntN(8)))
 			if random.IntN(2) == 0 {
@@ -37,7 +37,7 @@ func TestLimiter(t *testing.T) {
 			if len(s.seats) > limit || seats != len(l.keyOf) {
 				t.Fatalf("limit %d, %+v, of %v", limit, s, l.keyOf)
 			}
-			if len(s.retries) > 0 && s.hasSeat(limit, true) || len(s.firstCalls) > 0 && s.hasSeat(limit, false) {
+			if len(s.retries) > 0 && s.hasFreeSeat(limit, true) || len(s.firstCalls) > 0 && s.hasFreeSeat(limit, false) {
 				t.Fatalf("somebody waits while there is a seat: limit %d, %+v", limit, s)
 			}
 		}
@@ -53,7 +53,7 @@ func TestLimiter(t *testing.T) {
 // drain removes reserved seats, since the claims would not be woken, and keeps those of running calls.
 func TestDrainKeepsRunningCalls(t *testing.T) {
 	t.Parallel()
-	l := newSeating(2, func(types.UID) {})
+	l := newKeyedSemaphore(2, func(types.UID) {})
 	for _, uid := range []types.UID{"ended", "running", "woken", "waiting"} {
 		l.tryAcquire(uid, "k", false)
 	}
@@ -69,7 +69,7 @@ func TestDrainKeepsRunningCalls(t *testing.T) {
 	}
 }
 
-func (l *seating) has(uid types.UID) bool {
+func (l *keyedSemaphore) has(uid types.UID) bool {
 	s := l.keys[l.keyOf[uid]]
 	return s != nil && s.seats[uid]
 }
