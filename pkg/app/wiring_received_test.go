@@ -34,7 +34,7 @@ var (
 	keptByProvisioner = map[string]string{
 		"Background":    "causes.cfg.Client",
 		"PVAccess":      "finalizers.access",
-		"Gate":          "claims.cfg.Gate",
+		"Gate":          "claimQueue.cfg.Gate",
 		"Operations":    "operations.cfg",
 		"SnapshotPolls": "causes.cfg.Snapshots",
 		"CreateTimeout": "machine.CreateTimeout",

@@ -25,25 +25,27 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
 
-	reading, cancel := loop.UntilStop(ctx, 0)
+	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
 	defer cancel()
-	facts, plan, err := c.plan(reading, claim, class)
-	if reading.Err() != nil {
+	facts, plan, err := c.plan(readCtx, claim, class)
+	if readCtx.Err() != nil {
 		return loop.Requeue() // A shutdown has canceled the reads. The next process repeats them.
 	}
+
 	c.causes.Observe(facts, err) // If an object is missing, this queues the claim when it appears.
 	if err != nil {
 		return c.planFailed(ctx, p, facts, err)
 	}
 
-	// The calls for one data source may be limited. The limiter queues the claim when it is its turn.
+	// The concurrent calls for one data source may be limited. If the claim must wait, the limiter
+	// queues it when its turn comes. The operation is empty because no call has been made yet.
 	p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
 	if p.awaitsTurn {
 		return loop.Wait()
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))
 
-	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false)
+	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false) // false means that this is the first call.
 	switch {
 	case errors.Is(err, errStopped):
 		return loop.Requeue()
@@ -69,23 +71,23 @@ func (c *Controller) plan(
 var errStopped = errors.New("the process is stopping")
 
 // prepare reads the provisioner Secret and adds a finalizer to the data source, before the operation is
-// recorded and the driver is called. asRead is the source snapshot if this attempt has read it, and
-// otherwise nil. outstanding is true if an earlier call may have created the volume already.
+// recorded and the driver is called. snapshot is the source snapshot if this attempt has read it, and
+// otherwise nil. volumeMayExist is true if an earlier call may have created the volume already.
 //
-// It returns errStopped if a shutdown cancels the requests of a worker. The requests of the
-// shutdown tasks in stop.go are not canceled in that way.
+// If a shutdown cancels a worker's API requests, prepare returns errStopped. The shutdown tasks in
+// stop.go call prepare too, but the shutdown doesn't cancel their requests.
 func (c *Controller) prepare(
-	ctx context.Context, plan *provisioning.Plan, asRead *snapv1.VolumeSnapshot, outstanding bool,
+	ctx context.Context, plan *provisioning.Plan, snapshot *snapv1.VolumeSnapshot, volumeMayExist bool,
 ) (*corev1.Secret, error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 
-	secret, err := c.readSecret(ctx, plan)
 	// The Secret comes first, so that a claim without one doesn't block the deletion of its source.
+	secret, err := c.readSecret(ctx, plan)
 	if err != nil {
-		c.causes.AwaitSecret(plan, nil, err)
+		c.causes.AwaitSecret(plan, nil, err) // This queues the claim when the Secret appears.
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
-	} else if err = c.sources.Protect(ctx, plan, asRead, outstanding); err != nil {
+	} else if err = c.sources.Protect(ctx, plan, snapshot, volumeMayExist); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)
 	}
 	if err != nil && ctx.Err() != nil {
@@ -114,10 +116,10 @@ func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning
 		return c.fail(ctx, p, err)
 	}
 
-	// A volume populator handles this data source.
+	// The outcome NotOurs means that a volume populator handles the claim's data source.
 	trace.Fail(ctx, err)
 	c.metrics.provisionFailed(p.claim)
-	c.ignored(p.claim, provisioning.IgnoredPopulator)
+	c.noteIgnored(p.claim, provisioning.IgnoredPopulator)
 	return c.step(ctx, p, provisioning.Ignored{
 		Claim:  p.claim,
 		Source: &provisioning.PopulatorSource{Kind: facts.Source.KindName, Name: facts.Source.Name},
@@ -130,18 +132,19 @@ func (c *Controller) fail(ctx context.Context, p *pass, err error) loop.Result {
 }
 
 // noteFailure logs and counts a failed attempt, and returns the input unchanged.
-func (c *Controller) noteFailure(ctx context.Context, in provisioning.Failed) provisioning.Failed {
-	class := volume.ClassName(in.Claim)
-	reason := provisioning.ReasonOf(in.Err)
-	result := outcome.Of(in.Err)
-	klog.FromContext(ctx).Error(in.Err, "Cannot provision the PVC",
-		"class", class, "code", outcome.CodeName(in.Err), "reason", reason, "outcome", result.String())
+func (c *Controller) noteFailure(ctx context.Context, input provisioning.Failed) provisioning.Failed {
+	class := volume.ClassName(input.Claim)
+	reason := provisioning.ReasonOf(input.Err)
+	result := outcome.Of(input.Err)
+	klog.FromContext(ctx).Error(input.Err, "Cannot provision the PVC",
+		"class", class, "code", outcome.CodeName(input.Err), "reason", reason, "outcome", result.String())
 
-	trace.Fail(ctx, in.Err)
-	c.metrics.provisionFailed(in.Claim)
-	c.attemptFailed(in.Claim, reason)
-	if in.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
+	trace.Fail(ctx, input.Err)
+	c.metrics.provisionFailed(input.Claim)
+	c.attemptFailed(input.Claim, reason)
+
+	if input.Call != nil || result == outcome.Failed || result == outcome.Reschedule {
 		c.observer.CreateFailed(class)
 	}
-	return in
+	return input
 }

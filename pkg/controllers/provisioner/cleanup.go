@@ -16,9 +16,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file has every way in which the provisioner deletes a volume that was never bound to a claim.
-// guard.Leftover decides whether such a leftover may be deleted, and TestEveryDeletionAsksTheJudge
-// checks that each of these functions asks it.
+// This file has every way in which the provisioner deletes a leftover, which is a volume that was
+// never bound to a claim. guard.Leftover.Judge decides whether a leftover may be deleted.
+// TestEveryDeletionAsksTheJudge checks that each of these functions calls Judge.
 //
 //   - cleanUpUnusable deletes a volume that doesn't fit its request.
 //   - cleanUpUnsaved deletes a volume whose PersistentVolume is rejected, or whose claim has got
@@ -49,9 +49,10 @@ func (c *Controller) cleanUpUnusable(
 		NameMayBeTruncated: c.sharing.NameMayBeTruncated(op.Plan, p.handle),
 	}
 	if leftover.Judge() != guard.Erase {
-		return c.keepUnusable(ctx, p, leftover)
+		return c.keepUnusable(ctx, p, leftover) // The volume may hold somebody else's data.
 	}
 
+	// Another provisioner may have given the volume of an unattended operation to the claim.
 	err := provisioning.ErrUnattended
 	if !op.Progress.Unattended {
 		err = c.deleteWithRetries(ctx, leftover, p.secret)
@@ -67,11 +68,11 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 	}
 
 	leftover := leftoverOf(s, guard.Rejected)
-	if action.Extra {
+	if action.Extra { // The claim has got another volume.
 		leftover.Kind = guard.Extra
 	}
 	if leftover.Judge() != guard.Erase {
-		return c.sharing.KeepUnneeded(ctx, leftover)
+		return c.sharing.KeepUnneeded(ctx, leftover) // The volume may hold somebody else's data.
 	}
 
 	secret, err := c.readSecret(ctx, s.Plan)
@@ -97,12 +98,13 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 	const orphaned = true
 	others, err := c.reader.OtherPVs(ctx, s.Handle, s.PV.Name)
 	switch {
-	case len(others) > 0:
+	case len(others) > 0: // Another PersistentVolume has the same handle.
 		return c.sharing.LeaveTo(others[0].Name, s.Handle)
 	case err != nil:
 		return provisioning.PVRefused{Err: err, Orphaned: orphaned}
 	}
 
+	// Unless the reclaim policy is Retain, saving the PersistentVolume gets the volume deleted.
 	wouldBeDeleted := !guard.Retains(s.ToSave(orphaned))
 	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
 		return c.sharing.KeepUnlessSaved(ctx, s)
@@ -129,17 +131,18 @@ func mayHoldData(s provisioning.Unsaved) bool {
 // keepUnusable ends the operation without deleting its volume.
 func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.Leftover) provisioning.Input {
 	standing := provisioning.Living
-	// A new leader learns of a deletion from the API server, before its cache does.
+	// The operation is orphaned if its claim no longer needs the volume. The operation may know
+	// that before the cache does, because a new leader reads the claim from the API server.
 	knownAsOrphan := !leftover.Operation.Progress.OrphanedSince.IsZero()
-	if knownAsOrphan || claimstate.IsBoundOrDeleted(p.cached) {
+	if knownAsOrphan || claimstate.IsBoundOrDeleted(p.cachedClaim) {
 		standing = provisioning.Orphaned
 	}
 
-	in, report := c.sharing.KeepUnusable(ctx, leftover, standing)
+	input, report := c.sharing.KeepUnusable(ctx, leftover, standing)
 	if report != nil {
 		c.report(ctx, p, *report)
 	}
-	return in
+	return input
 }
 
 func leftoverOf(s provisioning.Unsaved, kind guard.LeftoverKind) guard.Leftover {
@@ -157,33 +160,36 @@ func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Lefto
 }
 
 // deleteUnused calls DeleteVolume after checking that no other volume uses the data. called is
-// false if that check fails. If the call had to wait for the leader lease, the check is repeated.
+// false if that check fails.
 func (c *Controller) deleteUnused(
 	ctx context.Context, leftover guard.Leftover, secret *corev1.Secret,
 ) (called bool, err error) {
 	plan := leftover.Operation.Plan
-	doomed := c.sharing.VolumeOf(plan, leftover.Handle)
-	logger := volumeLogger(ctx, doomed.Name, doomed.Handle)
+	target := c.sharing.VolumeOf(plan, leftover.Handle)
+	logger := volumeLogger(ctx, target.Name, target.Handle)
 
-	var sent bool
-	c.deletions.Begin(plan.Claim.UID, doomed)
-	defer func() { c.deletions.End(plan.Claim.UID, sent, err) }()
+	// Announce the deletion before the check, so that no CreateVolume call for the same data begins.
+	var wasSent bool
+	c.deletions.Begin(plan.Claim.UID, target)
+	defer func() { c.deletions.End(plan.Claim.UID, wasSent, err) }()
 	for {
-		if err := c.sharing.CheckUnused(ctx, doomed, plan.Claim.UID); err != nil {
+		if err := c.sharing.CheckUnused(ctx, target, plan.Claim.UID); err != nil {
 			logger.V(2).Info("Keeping a volume that gets no PersistentVolume", "reason", err.Error())
 			return false, err
 		}
 
 		err := c.driver.DeleteVolume(ctx, &csi.DeleteVolumeRequest{
-			VolumeId: doomed.Handle,
+			VolumeId: target.Handle,
 			Secrets:  cluster.SecretValues(secret),
 		})
 		if err == nil {
 			logger.Info("Deleted a volume that gets no PersistentVolume")
 		}
-		// A postponed call was not sent. It is repeated, after a new check, if calls are allowed again.
+
+		// ErrPostponed means that the call wasn't sent, because the leader lease was overdue. If
+		// calls are allowed again, the loop repeats the check and the call.
 		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
-			sent = deletions.WasSent(err)
+			wasSent = deletions.WasSent(err)
 			return true, err
 		}
 	}

@@ -41,7 +41,7 @@ const (
 )
 
 // Controller creates a volume and a PersistentVolume for each claim that needs them. Create it with
-// New. Its unexported methods may run concurrently for different claims, each under its volume's lock.
+// New. Its workers process different claims concurrently, each under the lock of its claim's volume.
 type Controller struct {
 	client     kubernetes.Interface
 	reader     *lookup.Reader
@@ -63,8 +63,8 @@ type Controller struct {
 	// tracer is nil if tracing is disabled.
 	tracer *trace.Tracer
 
-	// node, ownership and contender are set only with --node-deployment. contender is the same
-	// value as ownership, if that implements optional.Contender.
+	// The next three fields are set only if the sidecar runs on every node (--node-deployment).
+	// contender is the same value as ownership, if that value implements optional.Contender.
 	node      string
 	ownership Ownership
 	contender optional.Contender
@@ -81,18 +81,19 @@ type Controller struct {
 	locks      *loop.Locks
 	deletions  *deletions.Tracker
 
-	// claims is the main workqueue. Its keys are UIDs, because a new claim may reuse a name.
-	claims *loop.Loop[types.UID]
-	// unsaved is the workqueue of the claims whose PersistentVolume couldn't be saved yet.
-	unsaved   *loop.Loop[types.UID]
+	// claimQueue is the main workqueue. Its keys are UIDs, because a new claim may reuse a name.
+	claimQueue *loop.Loop[types.UID]
+	// saveQueue has the claims whose PersistentVolume couldn't be saved yet. saveLimit and
+	// saveOrder control the rate and the order of their retries.
+	saveQueue *loop.Loop[types.UID]
 	saveLimit saveLimit
 	saveOrder *saveOrder
 	// busyWorkers limits the workers and the shutdown tasks together to Config.Workers.
 	busyWorkers *semaphore.Weighted
 
-	states    *claimstate.Table
-	failing   *failing
-	givenBack givenBack
+	states       *claimstate.Table
+	failing      *failing
+	removedNodes removedNodes
 
 	// These features don't affect an ordinary claim. The package comment says what each is for.
 	sharing       *sharing.Checker
@@ -108,7 +109,8 @@ type Controller struct {
 	recording bool
 	// operationChanged holds the callbacks that were registered with OnOperationChange.
 	operationChanged []func(claim types.UID)
-	// calledAtStop has the UIDs of the claims without a Lease that have had their one call at shutdown.
+	// During a shutdown, an operation without a Lease may make one last CreateVolume call.
+	// calledAtStop has the UIDs of the claims that have made this call.
 	calledAtStop sync.Map
 }
 
@@ -180,19 +182,19 @@ func newController(cfg Config) (c *Controller, err error) {
 }
 
 func (c *Controller) newFeatures(cfg Config) (err error) {
-	c.pauses = infeasible.New(cfg.Parts, c.states, c.claims)
-	c.sharing = sharing.New(cfg.Parts, c.states, c.claims, c.deletions, c.machine)
+	c.pauses = infeasible.New(cfg.Parts, c.states, c.claimQueue)
+	c.sharing = sharing.New(cfg.Parts, c.states, c.claimQueue, c.deletions, c.machine)
 	c.causes = causes.New(causes.Config{
 		Reader:       cfg.Reader,
 		Snapshots:    cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
 		Client:       cfg.Background,
 		Waits:        func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
 		FailingSince: c.failing.since,
-		Wake:         c.claims.Add,
+		Wake:         c.claimQueue.Add,
 	})
 
-	waiting, _ := cfg.Informers.(rebinder.WaitingClaims)
-	c.rebinder = rebinder.New(cfg.Parts, waiting, c.states, c.claims, rebinder.Metrics{
+	waitingClaims, _ := cfg.Informers.(rebinder.WaitingClaims) // The rebinder accepts nil.
+	c.rebinder = rebinder.New(cfg.Parts, waitingClaims, c.states, c.claimQueue, rebinder.Metrics{
 		Results:       c.metrics.rebinds,
 		AttemptFailed: c.attemptFailed,
 		ForgetFailure: c.failing.remove,
@@ -201,37 +203,38 @@ func (c *Controller) newFeatures(cfg Config) (err error) {
 	if c.sources, err = sources.NewProtector(cfg.Parts, cfg.Informers, c.states); err != nil {
 		return err
 	}
-	c.sourceLimiter, err = sources.NewLimiter(cfg.Parts, cfg.MaxPerSource, c.claims)
+	c.sourceLimiter, err = sources.NewLimiter(cfg.Parts, cfg.MaxPerSource, c.claimQueue)
 	return err
 }
 
 func (c *Controller) newQueues(cfg Config) error {
-	waited, err := c.metrics.labels.QueueTime(cfg.Registerer, "claims")
+	queueTime, err := c.metrics.labels.QueueTime(cfg.Registerer, "claims")
 	if err != nil {
 		return err
 	}
-	c.claims, err = loop.New(loop.Config[types.UID]{
+	c.claimQueue, err = loop.New(loop.Config[types.UID]{
 		Name:       "claims",
 		Workers:    cfg.Workers,
 		Gate:       cfg.Gate,
 		RetryStart: cfg.RetryStart,
 		RetryMax:   cfg.RetryMax,
 		Flow:       c.flowOf,
-		Waited:     waited,
+		Waited:     queueTime,
 	})
 	if err != nil {
 		return err
 	}
 	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
-		driver.OnReconnect(c.claims.DriverReconnected)
+		driver.OnReconnect(c.claimQueue.DriverReconnected)
 	}
 
-	// This queue lacks cfg.Gate, so that PVs are still saved without the driver or the leader lease. It
-	// can reach DeleteVolume in cleanUpUnsaved. The connection itself holds that call back while the
-	// lease is overdue (driver.Config.AwaitCall), and deleteUnused then repeats its checks.
+	// The queue of unsaved PVs doesn't use cfg.Gate, so PVs are saved even without the driver or
+	// the leader lease. Its workers can also call DeleteVolume, in cleanUpUnsaved. That is safe,
+	// because the connection delays the call while the lease is overdue (driver.Config.AwaitCall),
+	// and deleteUnused then repeats its checks.
 	c.saveLimit = newSaveLimit()
 	c.saveOrder = newSaveOrder()
-	c.unsaved, err = loop.New(loop.Config[types.UID]{
+	c.saveQueue, err = loop.New(loop.Config[types.UID]{
 		Name:       "unsavedpvs",
 		Workers:    saveWorkers,
 		Gate:       c.saveLimit.wait,
@@ -246,62 +249,65 @@ func (c *Controller) newQueues(cfg Config) error {
 // that is bound or deleted isn't waiting for a volume, so it is background work.
 func (c *Controller) flowOf(uid types.UID) loop.Flow {
 	claim := c.informers.ClaimByUID(uid)
-	background := claimstate.IsBoundOrDeleted(claim)
+	isBackground := claimstate.IsBoundOrDeleted(claim)
+
 	if op, found := c.states.Recovered.Get(uid); found {
-		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: background}
+		return loop.Flow{Class: op.Class.Name, Namespace: op.Claim.Namespace, Background: isBackground}
 	}
+	// If the claim is gone from the cache, its provisioning state may still have a copy.
 	if claim = cmp.Or(claim, provisioning.ClaimOf(c.states.Get(uid))); claim == nil {
 		return loop.Flow{Background: true}
 	}
-	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: background}
+	return loop.Flow{Class: volume.ClassName(claim), Namespace: claim.Namespace, Background: isBackground}
 }
 
 // flushTimeout limits how long a shutdown spends on removing finished operations from their Leases.
-// The next process resumes those that remain, and finds their PersistentVolumes.
+// If an operation stays in its Lease, the next process resumes it and finds its PersistentVolume.
 const flushTimeout = 2 * time.Second
 
-// Run creates volumes until stop is canceled. It then takes no more claims from the queues, and
-// returns when each operation has finished or is recorded for the next process, or when work is
-// canceled. It must be called only once.
-func (c *Controller) Run(stop, work context.Context) error {
+// Run creates volumes until stopCtx is canceled, and then takes no more claims from the queues. It
+// returns when each operation has finished or is recorded for the next process, or when workCtx is
+// canceled. Run must be called only once.
+func (c *Controller) Run(stopCtx, workCtx context.Context) error {
 	c.deletions.Start()
-	if err := c.listen(stop); err != nil {
+	if err := c.listen(stopCtx); err != nil {
 		return fmt.Errorf("provisioner: %w", err)
 	}
 
 	// The command "check --serving" looks for this log line.
-	klog.FromContext(stop).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
+	klog.FromContext(stopCtx).Info("Provisioning", "driver", c.settings.Driver, "workers", c.workers)
 
-	storing, stopStore := context.WithCancel(work)
-	var store sync.WaitGroup
-	store.Go(func() { c.operations.Run(storing) })
+	storeCtx, stopStore := context.WithCancel(workCtx)
+	var storeRunner sync.WaitGroup
+	storeRunner.Go(func() { c.operations.Run(storeCtx) })
 
 	var workers sync.WaitGroup
 	workers.Go(func() {
 		// Review the permission to change finalizers before the first PersistentVolume is created.
 		// The store reads the Leases in the meantime.
-		c.finalizers.Ask(stop)
-		c.awaitRecovered(stop)
-		c.claims.Run(stop, work, c.syncClaim)
+		c.finalizers.Ask(stopCtx)
+		c.awaitRecovered(stopCtx)
+		c.claimQueue.Run(stopCtx, workCtx, c.syncClaim)
 	})
-	workers.Go(func() { c.unsaved.Run(stop, work, c.syncUnsaved) })
-	workers.Go(func() { c.sources.Run(stop, work) })
-	workers.Go(func() { c.causes.Run(stop) })
+	workers.Go(func() { c.saveQueue.Run(stopCtx, workCtx, c.syncUnsaved) })
+	workers.Go(func() { c.sources.Run(stopCtx, workCtx) })
+	workers.Go(func() { c.causes.Run(stopCtx) })
 
-	<-stop.Done()
+	// At shutdown, finish the operations that shouldn't be left to the next process.
+	<-stopCtx.Done()
 	c.sourceLimiter.Drain()
-	stopped := make(chan struct{})
-	go func() { workers.Wait(); close(stopped) }()
-	loop.Finish(work, stopped, c.unfinished(work))
-	<-stopped
+	workersDone := make(chan struct{})
+	go func() { workers.Wait(); close(workersDone) }()
+	loop.Finish(workCtx, workersDone, c.shutdownTasks(workCtx))
+	<-workersDone
 
 	c.events.Stop()
-	c.operations.Release()
-	flushing, cancel := context.WithTimeout(work, flushTimeout)
+	c.operations.Release() // The next process can then adopt the Leases immediately.
+	flushCtx, cancel := context.WithTimeout(workCtx, flushTimeout)
 	defer cancel()
-	c.operations.Flush(flushing)
+	c.operations.Flush(flushCtx)
 	stopStore()
-	store.Wait()
-	c.reportUnfinished(work)
+	storeRunner.Wait()
+	c.reportUnfinished(workCtx)
 	return nil
 }

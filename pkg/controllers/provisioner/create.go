@@ -39,12 +39,13 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Failed{Err: fmt.Errorf("encode accessibility requirements: %w", err)}
 	}
 
-	creation := c.deletions.BeginCreation(p.uid)
+	creation := c.deletions.BeginCreation(p.uid) // This tracks the deletions that overlap the call.
 	defer creation.End()
 	start := time.Now()
 	resp, err := c.driver.CreateVolume(ctx,
 		provisioning.RequestWith(plan.Request, requirement, cluster.SecretValues(p.secret)))
-	c.readClaim(p) // The claim may have been bound or deleted during the call.
+	c.refreshCachedClaim(p) // The claim may have been bound or deleted during the call.
+
 	call, wasSent := describeCall(plan, start, err)
 	if !wasSent {
 		return provisioning.Failed{Err: err}
@@ -56,18 +57,20 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 	}
 
 	p.handle = resp.GetVolume().GetVolumeId()
+	// A driver that reuses handles may have returned a volume that it is also deleting.
 	if err := c.sharing.CheckNotDeleted(ctx, plan, creation, p.handle); err != nil {
 		return failedCall(call, err)
 	}
 	return c.acceptVolume(ctx, p, call, resp)
 }
 
-// observeCall tells the queue how the driver has responded, so that it can retry other claims early.
+// observeCall tells the workqueue how the driver has responded. After a success, the workqueue may
+// retry other failing claims of the class before their backoff ends.
 func (c *Controller) observeCall(ctx context.Context, p *pass, err error) {
 	// Some calls say little about the other claims of their class. A clone or restore can fail because
 	// of its source, and nobody is waiting for the volume of a claim that is bound or deleted.
-	isTypical := p.operation().Plan.Request.GetVolumeContentSource() == nil && !claimstate.IsBoundOrDeleted(p.cached)
-	// A backoff above the default shows that the administrator wants fewer calls.
+	isTypical := p.operation().Plan.Request.GetVolumeContentSource() == nil && !claimstate.IsBoundOrDeleted(p.cachedClaim)
+	// An administrator who has raised the backoff above its default wants fewer calls.
 	wantsFewerCalls := c.retryStart > backoff.DefaultStart || c.retryMax > backoff.DefaultMax
 	if isTypical && !wantsFewerCalls {
 		loop.ObserveTypicalCall(ctx, err)
@@ -83,7 +86,7 @@ func (c *Controller) acceptVolume(
 	plan := p.operation().Plan
 	pv, unusableHandle, err := c.settings.NewPV(plan, resp, c.translator)
 	switch {
-	case unusableHandle != "":
+	case unusableHandle != "": // The volume exists, but doesn't fit the request.
 		return c.cleanUpUnusable(ctx, p, call, err)
 	case err != nil: // The response has no handle, so there is nothing to clean up.
 		return badVolume(call, err)
@@ -93,10 +96,11 @@ func (c *Controller) acceptVolume(
 	return provisioning.Created{PV: pv, Handle: p.handle}
 }
 
-// describeCall translates the result of CreateVolume for the state machine.
+// describeCall translates the result of CreateVolume for the state machine. wasSent is false if the
+// call never left this process, which the outcome Unchanged indicates.
 func describeCall(plan *provisioning.Plan, start time.Time, err error) (call provisioning.Call, wasSent bool) {
-	known, classified := errors.AsType[*outcome.Error](err)
-	if classified && known.Outcome == outcome.Unchanged {
+	outcomeErr, hasOutcome := errors.AsType[*outcome.Error](err)
+	if hasOutcome && outcomeErr.Outcome == outcome.Unchanged {
 		return provisioning.Call{}, false
 	}
 	return provisioning.Call{
@@ -104,7 +108,7 @@ func describeCall(plan *provisioning.Plan, start time.Time, err error) (call pro
 		Outcome:      outcome.OfCreate(err, plan.Reschedulable),
 		Code:         outcome.Code(err),
 		MayBeRunning: outcome.MayBeRunning(err),
-		CutOff:       classified && known.CutOff,
+		CutOff:       hasOutcome && outcomeErr.CutOff,
 	}, true
 }
 
@@ -122,8 +126,8 @@ func badVolume(call provisioning.Call, err error) provisioning.Failed {
 	return provisioning.Failed{Call: &call, Err: provisioning.WithReason(provisioning.ReasonBadVolume, err)}
 }
 
-// createFailed logs and counts a call that gave the claim no volume. It adds what the state machine
-// needs to know about the claim and the Secret to the result.
+// createFailed logs and counts a call that gave the claim no volume. It returns result, after
+// adding what the state machine needs to know about the claim and the Secret.
 func (c *Controller) createFailed(ctx context.Context, p *pass, result provisioning.Input) provisioning.Input {
 	var secretVersion string
 	if p.secret != nil {
@@ -133,11 +137,13 @@ func (c *Controller) createFailed(ctx context.Context, p *pass, result provision
 	switch in := result.(type) {
 	case provisioning.Failed:
 		if in.Call == nil && p.operation().Recorded && errors.Is(in.Err, outcome.ErrPostponed) {
-			return provisioning.Withdrawn{} // The leader lease is lost, and the next leader has the record.
+			// The call wasn't sent, because this process may have lost the leader lease. The operation
+			// is recorded in a Lease, so the next leader can continue it.
+			return provisioning.Withdrawn{}
 		}
-		c.causes.AwaitSecret(p.operation().Plan, p.secret, nil)
+		c.causes.AwaitSecret(p.operation().Plan, p.secret, nil) // A change of the Secret queues the claim.
 		in.Claim = p.claim
-		in.Deleted = claimstate.IsBoundOrDeleted(p.cached)
+		in.Deleted = claimstate.IsBoundOrDeleted(p.cachedClaim)
 		in.SecretVersion = secretVersion
 		return c.noteFailure(ctx, in)
 	case provisioning.VolumeInUse:

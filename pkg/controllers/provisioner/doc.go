@@ -72,7 +72,7 @@
 // ending also has the action ReleaseSource, which matters only for a restore from a snapshot.
 //
 // Row 3 can also end the operation without a report: if an administrator has ended it in its Lease, if
-// another process has taken it over (mustEnd), or if its PV turns out to exist already.
+// another process has taken it over (forcedEnd), or if its PV turns out to exist already.
 //
 // The endings depend on the settling time, after which a call is assumed to have ended in the driver. It is
 // three times the call's timeout, and at most three minutes.

@@ -20,20 +20,19 @@ func (c *Controller) attemptFailed(claim *corev1.PersistentVolumeClaim, reason p
 	c.metrics.countReason(c.metrics.attemptsFailed, claim, string(reason))
 }
 
-// ignored counts a claim that was processed without an attempt, and no longer treats it as failing.
-func (c *Controller) ignored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
+// noteIgnored counts a claim that was processed without an attempt, and stops treating it as failing.
+func (c *Controller) noteIgnored(claim *corev1.PersistentVolumeClaim, reason provisioning.IgnoreReason) {
 	c.failing.remove(claim.UID)
 	c.metrics.countReason(c.metrics.claimsIgnored, claim, string(reason))
 }
 
-// rescheduledFor is how long a failure still counts if the claim's selected node has changed since.
+// keepAfterReschedule is how long a failure still counts if the claim's selected node has changed since.
 // A claim that fails on one node after another should keep counting as failing. But a claim whose
 // pod is gone gets no further attempt, so its failure has to expire.
-const rescheduledFor = 5 * time.Minute
+const keepAfterReschedule = 5 * time.Minute
 
-// failing tracks the claims whose last provisioning attempt has failed. It determines which claims
-// are retried when their StorageClass is recreated, and whose Secrets are polled. Two gauges read
-// it too. It is safe for concurrent use.
+// failing tracks the claims whose last attempt has failed. They are retried when their StorageClass
+// is recreated, their Secrets are polled, and two gauges count them. It is safe for concurrent use.
 type failing struct {
 	// claim and state look up the cached claim and its provisioning state.
 	claim func(types.UID) *corev1.PersistentVolumeClaim
@@ -73,12 +72,12 @@ func (f *failing) remove(claim types.UID) {
 	delete(f.byUID, claim)
 }
 
-// onUpdate drops a failure that was already over for the previous version of an updated claim.
-// Otherwise the failure would count again if the same node were selected again.
+// onUpdate drops a failure that had already ended for old, the previous version of an updated
+// claim. If the failure were kept, it would count again when its node is selected again.
 func (f *failing) onUpdate(old *corev1.PersistentVolumeClaim) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if last := f.byUID[old.UID]; !last.unsaved && last.isOverFor(old) {
+	if last := f.byUID[old.UID]; !last.unsaved && last.hasEndedFor(old) {
 		delete(f.byUID, old.UID)
 	}
 }
@@ -115,17 +114,17 @@ func (f *failing) classes(unsaved bool) (classes []string) {
 	return classes
 }
 
-// hasEnded reports whether a failure has ended without a successful attempt.
+// hasEnded reports whether a failure no longer applies, although no attempt has succeeded.
 func (f *failing) hasEnded(uid types.UID, last failure) bool {
 	if last.unsaved {
-		_, unsaved := f.state(uid).(provisioning.Unsaved)
-		return !unsaved
+		_, isStillUnsaved := f.state(uid).(provisioning.Unsaved)
+		return !isStillUnsaved
 	}
-	return last.isOverFor(f.claim(uid))
+	return last.hasEndedFor(f.claim(uid))
 }
 
-// isOverFor reports whether the failure no longer applies to the claim, which is nil if it is gone.
-func (f failure) isOverFor(claim *corev1.PersistentVolumeClaim) bool {
-	hasLeftNode := claim != nil && volume.SelectedNode(claim) != f.node && time.Since(f.lastAt) > rescheduledFor
+// hasEndedFor reports whether the failure no longer applies to the claim, which is nil if it is gone.
+func (f failure) hasEndedFor(claim *corev1.PersistentVolumeClaim) bool {
+	hasLeftNode := claim != nil && volume.SelectedNode(claim) != f.node && time.Since(f.lastAt) > keepAfterReschedule
 	return hasLeftNode || claimstate.IsBoundOrDeleted(claim)
 }

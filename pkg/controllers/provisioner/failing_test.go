@@ -64,7 +64,7 @@ func TestFailuresEndWithoutAnAttempt(t *testing.T) {
 	if f.hasEnded("u", last) {
 		t.Error("a claim stops failing as soon as it is rescheduled")
 	}
-	if last.lastAt = last.lastAt.Add(-2 * rescheduledFor); !f.hasEnded("u", last) {
+	if last.lastAt = last.lastAt.Add(-2 * keepAfterReschedule); !f.hasEnded("u", last) {
 		t.Error("a claim that gets no other node fails for ever")
 	}
 }

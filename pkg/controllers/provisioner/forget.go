@@ -16,38 +16,39 @@ const recheckAfter = time.Second
 
 // syncSaved processes a claim whose PersistentVolume was saved. Normally Kubernetes has just bound
 // the two, and the controller can forget the claim.
-func (c *Controller) syncSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
-	if p.cached == nil || p.cached.Spec.VolumeName != "" {
-		return c.forgetSaved(ctx, p, s)
+func (c *Controller) syncSaved(ctx context.Context, p *pass, saved provisioning.Saved) loop.Result {
+	if p.cachedClaim == nil || p.cachedClaim.Spec.VolumeName != "" {
+		return c.forgetSaved(ctx, p, saved)
 	}
-	if needed, next := c.needsNewVolume(ctx, s, p.cached); !needed {
+	if needed, next := c.needsNewVolume(ctx, saved, p.cachedClaim); !needed {
 		return next
 	}
 	return c.provisionIfNeeded(ctx, p)
 }
 
-// forgetSaved drops the state of a claim that is bound or gone, but not before the cache has its PV.
-// Until then, only the state tells the deleter and other claims that volume and directory are in use.
-func (c *Controller) forgetSaved(ctx context.Context, p *pass, s provisioning.Saved) loop.Result {
-	if c.cache.PV(s.PV) != nil {
-		return c.notNeeded(ctx, p)
+// forgetSaved drops the state of a claim that is bound or gone, once the cache has the claim's
+// PersistentVolume. Until then, the state is the only thing that tells the deleter and other claims
+// that the volume and its directory are in use.
+func (c *Controller) forgetSaved(ctx context.Context, p *pass, saved provisioning.Saved) loop.Result {
+	if c.cache.PV(saved.PV) != nil {
+		return c.dropState(ctx, p)
 	}
 
 	p.awaitsPV = true
-	if claim := p.cached; claim != nil && claim.Spec.VolumeName == s.PV && claim.Status.Phase != corev1.ClaimLost {
+	if claim := p.cachedClaim; claim != nil && claim.Spec.VolumeName == saved.PV && claim.Status.Phase != corev1.ClaimLost {
 		// The binding shows that the PersistentVolume exists, so the API server needn't be asked.
 		return loop.RequeueAfter(recheckAfter)
 	}
 
-	// The PersistentVolume may have been deleted already, and then the cache never gets it.
-	if pv, err := c.reader.PV(ctx, s.PV); err != nil || pv != nil {
+	// Ask the API server, because the cache never gets a PersistentVolume that was deleted already.
+	if pv, err := c.reader.PV(ctx, saved.PV); err != nil || pv != nil {
 		return loop.Requeue() // onPV ends the backoff when the cache gets the PersistentVolume.
 	}
-	return c.notNeeded(ctx, p)
+	return c.dropState(ctx, p)
 }
 
-// notNeeded drops the state of a claim that needs no volume.
-func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
+// dropState drops the state of a claim that needs no volume.
+func (c *Controller) dropState(ctx context.Context, p *pass) loop.Result {
 	if p.state == nil {
 		return loop.Done()
 	}
@@ -55,18 +56,19 @@ func (c *Controller) notNeeded(ctx context.Context, p *pass) loop.Result {
 }
 
 // needsNewVolume reports whether the claim needs another volume, because its saved PV is gone or no
-// longer refers to it. If not, next tells the workqueue when to retry. The caches may lag, so the API
-// server must confirm that a PV is missing, and that its claim is neither bound nor being deleted.
+// longer refers to the claim. If needed is false, next tells the workqueue when to retry.
 func (c *Controller) needsNewVolume(
-	ctx context.Context, s provisioning.Saved, claim *corev1.PersistentVolumeClaim,
+	ctx context.Context, saved provisioning.Saved, claim *corev1.PersistentVolumeClaim,
 ) (needed bool, next loop.Result) {
 	// No retry is needed, because the claim is queued when its PersistentVolume is deleted or
 	// bound. A PersistentVolume that refers to another claim is of no use to this one.
-	if pv := c.cache.PV(s.PV); pv != nil {
+	if pv := c.cache.PV(saved.PV); pv != nil {
 		return !isReservedFor(pv, claim), loop.Done()
 	}
 
-	pv, err := c.reader.PV(ctx, s.PV)
+	// The caches may lag, so the API server must confirm that the PersistentVolume is missing, and
+	// that the claim is neither bound nor being deleted.
+	pv, err := c.reader.PV(ctx, saved.PV)
 	switch {
 	case err != nil:
 		return false, loop.Requeue()
@@ -88,21 +90,22 @@ func (c *Controller) needsNewVolume(
 
 // endPass runs after a worker has processed a claim. It drops what the claim no longer needs.
 func (c *Controller) endPass(ctx context.Context, p *pass) {
-	c.readClaim(p)
-	if p.cached != nil {
-		c.forgetEventsIfServed(p.cached, p.state)
+	c.refreshCachedClaim(p)
+	if p.cachedClaim != nil {
+		c.forgetEventsIfServed(p.cachedClaim, p.state)
 		return
 	}
 
-	// The delete event may have come during the pass, before there was a state to queue the claim for.
-	switch s, saved := p.state.(provisioning.Saved); {
+	// The claim is gone. Its delete event may have come during this pass, before the claim had a
+	// state. That event then queued nothing, so the state is handled here.
+	switch savedState, isSaved := p.state.(provisioning.Saved); {
 	case provisioning.Outstanding(p.state), p.awaitsPV:
 		// Keep the state. Either a volume may exist that has no PersistentVolume yet, or
 		// forgetSaved has already scheduled the next check.
-	case saved && c.cache.PV(s.PV) == nil: // The state is still needed; see forgetSaved.
-		c.claims.AddAfter(p.uid, recheckAfter)
+	case isSaved && c.cache.PV(savedState.PV) == nil: // The state is still needed; see forgetSaved.
+		c.claimQueue.AddAfter(p.uid, recheckAfter)
 	default:
-		c.notNeeded(ctx, p)
+		c.dropState(ctx, p)
 	}
 	c.forgetClaim(p.uid)
 }
@@ -111,11 +114,11 @@ func (c *Controller) endPass(ctx context.Context, p *pass) {
 // event, and after every pass that finds the claim gone, because a pass may add entries again.
 // "Gone" includes the claims that this instance no longer caches, or that don't name this driver yet.
 //
-// The other entries are dropped elsewhere:
-//   - Those in states, operations, sourceLimiter, saveOrder and both queues end with the claim's state.
-//   - Those in causes are dropped at the next poll, and those in givenBack after a second.
+// The Controller's other fields drop their entries for the claim elsewhere:
+//   - Entries in states, operations, sourceLimiter, saveOrder and both queues end with the claim's state.
+//   - Entries in causes are dropped at the next poll, and entries in removedNodes after a second.
 //   - The history that rebinder, ownership and deletions still need expires, and is pruned lazily.
-//   - Those in calledAtStop are added only during a shutdown, and end with the process.
+//   - Entries in calledAtStop are added only during a shutdown, and end with the process.
 func (c *Controller) forgetClaim(uid types.UID) {
 	c.rebinder.Forget(uid)
 	c.metrics.labels.Forget(uid)

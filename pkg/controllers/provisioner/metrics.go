@@ -104,7 +104,7 @@ func newMetrics(cfg Config, states *claimstate.Table, failing *failing) (*metric
 
 // gauges returns the metrics that are computed at each scrape.
 func (m *metrics) gauges(states *claimstate.Table, failing *failing) []prometheus.Collector {
-	outstanding := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	unanswered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller",
 		Name:      "unanswered_creates",
 		Help:      "CreateVolume operations with unknown result: a volume may exist in the storage system.",
@@ -117,15 +117,15 @@ func (m *metrics) gauges(states *claimstate.Table, failing *failing) []prometheu
 
 	claimsFailing := m.labels.Gauge("persistentvolumeclaim_provision_failing",
 		"PVCs without a volume whose last attempt has failed, by StorageClass.",
-		func() []string { return failing.classes(false) })
+		func() []string { return failing.classes(false) }) // false selects the claims without a volume.
 
 	savesFailing := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Subsystem: "controller",
 		Name:      "persistentvolume_save_failing",
 		Help:      "Created volumes whose PersistentVolume could not be saved so far.",
-	}, func() float64 { return float64(len(failing.classes(true))) })
+	}, func() float64 { return float64(len(failing.classes(true))) }) // true selects the claims with an unsaved PV.
 
-	return []prometheus.Collector{outstanding, claimsFailing, savesFailing}
+	return []prometheus.Collector{unanswered, claimsFailing, savesFailing}
 }
 
 func newReported() *prometheus.CounterVec {

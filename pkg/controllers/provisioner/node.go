@@ -30,8 +30,9 @@ import (
 // This file has the rules for a claim's selected node: which instance serves the claim when the
 // sidecar runs on every node (node deployment), and what happens if the node is full or gone.
 
-// contendFor reports whether this instance provisions the claim, as a central one always does. In node
-// deployment, it may first try to select its own node. If isOurs is false, next says when to retry.
+// contendFor reports whether this instance provisions the claim, which is always true without node
+// deployment. With node deployment, the instances contend for the claim, so this instance may first
+// try to select its own node for it. If isOurs is false, next says when to retry.
 func (c *Controller) contendFor(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (isOurs bool, next loop.Result) {
@@ -40,18 +41,18 @@ func (c *Controller) contendFor(
 	}
 	isOurs, isOfOtherNode, next := c.ownership.Own(ctx, claim, class)
 	if isOfOtherNode {
-		c.ignored(claim, provisioning.IgnoredNode)
+		c.noteIgnored(claim, provisioning.IgnoredNode)
 	}
 	return isOurs, next
 }
 
-// reselectionPause is how long a claim waits before it tries a node again that was just removed from
-// it. The scheduler backs off by itself, but another controller may select the same node immediately.
+// reselectionPause is how long a claim waits if a node that was just removed from it is selected
+// again. The scheduler backs off by itself, but another controller may select the node immediately.
 const reselectionPause = time.Second
 
-// givenBack remembers the selected nodes that were just removed from claims. It is not part of a
-// claim's state, because that is dropped while no node is selected. It is safe for concurrent use.
-type givenBack struct {
+// removedNodes remembers the selected nodes that were just removed from claims. A claim's state
+// can't, because the state is dropped while no node is selected. It is safe for concurrent use.
+type removedNodes struct {
 	// until maps each selection to the time.Time at which its pause ends.
 	until sync.Map
 }
@@ -61,19 +62,19 @@ type selection struct {
 	node  string
 }
 
-func (g *givenBack) add(claim types.UID, node string) {
+func (r *removedNodes) add(claim types.UID, node string) {
 	key := selection{claim, node}
 	until := time.Now().Add(reselectionPause)
-	g.until.Store(key, until)
-	time.AfterFunc(reselectionPause, func() { g.until.CompareAndDelete(key, until) })
+	r.until.Store(key, until)
+	time.AfterFunc(reselectionPause, func() { r.until.CompareAndDelete(key, until) })
 }
 
 // pause returns how long the claim, which may be nil, must wait before its selected node is tried.
-func (g *givenBack) pause(claim *corev1.PersistentVolumeClaim) time.Duration {
+func (r *removedNodes) pause(claim *corev1.PersistentVolumeClaim) time.Duration {
 	if claim == nil {
 		return 0
 	}
-	value, _ := g.until.Load(selection{claim.UID, volume.SelectedNode(claim)})
+	value, _ := r.until.Load(selection{claim.UID, volume.SelectedNode(claim)})
 	if until, found := value.(time.Time); found {
 		return time.Until(until)
 	}
@@ -107,40 +108,42 @@ func (c *Controller) unsetNode(
 		klog.FromContext(ctx).V(2).Info("Requested another node from the scheduler", "node", node, "removed", removed)
 	}
 	if removed {
-		c.givenBack.add(claim.UID, node)
+		c.removedNodes.add(claim.UID, node)
 	}
 	return provisioning.NodeUnset{Removed: removed}
 }
 
-// withSourcePlace attaches the outcome to the driver's error, and adds where the data source is if
-// the selected node can't reach it.
-//
-// If the nodes contend for such a claim, a final error also makes this node give the claim back.
-// Nobody else would take the claim away, and the node of the source may be available again.
+// withSourcePlace attaches the outcome to the driver's error. If the selected node can't reach the
+// data source, it also adds the location of the source to the message.
 func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
-	final := result == outcome.Failed || result == outcome.Reschedule
-	contended := c.contender != nil && c.contender.Contends(plan.Class)
-	if !final || !contended || !plan.SourcePlace.OutOfReach {
+	isFinal := result == outcome.Failed || result == outcome.Reschedule
+	nodesContend := c.contender != nil && c.contender.Contends(plan.Class)
+	if !isFinal || !nodesContend || !plan.SourcePlace.OutOfReach {
 		return outcome.With(result, plan.WithSourceNote(err))
 	}
+
+	// This node has won the claim but can't reach the source, and the error is final. Nobody else
+	// would take the claim away, so give it back. The node of the source may be available again.
 	return outcome.With(outcome.Reschedule, fmt.Errorf(
 		"%w; the data source %s %s/%s is %s, which node %q cannot reach: the PVC is given back, so that the node of the source can try first",
 		err, plan.Source.KindName, plan.Source.Namespace, plan.Source.Name, plan.SourcePlace.Where, plan.SelectedNode))
 }
 
-// warnIfUnreachable warns a claim that needs its new volume if no node can reach it. The PV is
+// warnIfUnreachable records a Warning on the claim if no node can reach its new volume. The PV is
 // saved anyway, because some drivers always put a copy next to its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
+	// There is no Warning if the class's allowedTopologies chose the place, because that place may
+	// get its first node later. There is none either if the claim no longer needs the volume.
 	if c.reader.Unreachable(accessible) && !p.operation().Plan.ChosenByClass(accessible) &&
-		!claimstate.IsBoundOrDeleted(p.cached) {
+		!claimstate.IsBoundOrDeleted(p.cachedClaim) {
 		event := provisioning.EventUnreachable(pv, accessible)
 		if rebind.Offers(c.reader.ServedClass(pv.Spec.StorageClassName), pv) {
-			// The advice is plain text rather than a marked command (see package hint), because a
-			// long event would lose the command, whereas it keeps its last words.
+			// A recreated claim could get this volume again. The advice is plain text rather than a
+			// command from package hint, because a long event loses its command but keeps its end.
 			event.Message += fmt.Sprintf(". Right before you recreate it, have an administrator annotate PersistentVolume %s "+
 				"with %s=%s, or the PVC can get this volume back", pv.Name, wellknown.AnnRebind, rebind.Never)
 		}
-		c.events.Record(p.cached, event)
+		c.events.Record(p.cachedClaim, event)
 	}
 }
 
@@ -150,14 +153,14 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 	return c.node != "" && selected != "" && selected != c.node
 }
 
-// leaveToOtherNode counts the claim as ignored. Queuing it would waste a worker, since each instance
-// gets the events of all claims.
+// leaveToOtherNode counts a claim of another node as ignored, and doesn't queue it. Every instance
+// gets the events of all claims, so queuing them would waste workers.
 func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
 	if c.contender != nil {
 		c.contender.Taken(claim)
 	}
 	c.ownership.Forget(claim.UID)
-	c.ignored(claim, provisioning.IgnoredNode)
+	c.noteIgnored(claim, provisioning.IgnoredNode)
 }
 
 // awaitNode handles a claim that waits for a node although an earlier call may have created its
@@ -167,23 +170,24 @@ func (c *Controller) awaitNode(
 ) loop.Result {
 	next := c.step(ctx, p, provisioning.Observed{Standing: provisioning.WaitingForNode})
 	if c.ownership != nil && class != nil {
-		if _, _, contend := c.ownership.Own(ctx, claim, class); contend != loop.Done() {
-			return contend
+		if _, _, retry := c.ownership.Own(ctx, claim, class); retry != loop.Done() {
+			return retry
 		}
 	}
 	return next
 }
 
-// lostNodeGrace is how long an orphaned operation, whose claim no longer needs the volume, outlives its
-// node. The node may register again, and some network storage has a topology that only looks local.
+// lostNodeGrace is how long an operation must have been orphaned before it ends because its node is
+// gone. (An operation is orphaned if its claim no longer needs the volume.) The node may register
+// again, and some network storage has a topology that only looks local.
 const lostNodeGrace = time.Hour
 
 // endOnLostNode returns the state machine's input that ends an orphaned operation whose storage was
 // local to a node that no longer exists. It returns nil if the operation continues.
 func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	node := op.Plan.SelectedNode
-	since := op.Progress.OrphanedSince
-	isOverdue := !since.IsZero() && time.Since(since) >= lostNodeGrace
+	orphanedSince := op.Progress.OrphanedSince
+	isOverdue := !orphanedSince.IsZero() && time.Since(orphanedSince) >= lostNodeGrace
 	if !isOverdue || !nodelocal.IsSegmentOf(op.Plan.FirstTopology(), node) || c.reader.Topologies == nil {
 		return nil
 	}

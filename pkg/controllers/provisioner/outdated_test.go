@@ -104,8 +104,8 @@ func TestUnreachableVolumeMustBeExcludedOnlyIfItsClassRebinds(t *testing.T) {
 				nodes.gone.Store(true)
 				plan := &provisioning.Plan{Class: class}
 				p := &pass{
-					cached: fixture.Claim(long).Obj(),
-					state:  provisioning.Creating{Operation: provisioning.Operation{Plan: plan}},
+					cachedClaim: fixture.Claim(long).Obj(),
+					state:       provisioning.Creating{Operation: provisioning.Operation{Plan: plan}},
 				}
 
 				w.c.warnIfUnreachable(p, fixture.PV(long).Class(long).Obj(), slices.Repeat(zoneOf(long), tc.zones))

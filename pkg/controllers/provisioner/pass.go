@@ -13,16 +13,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// pass holds what a worker knows while it processes a claim once, under the lock of the claim's
-// volume. The state and the claim are read at the start. Nobody else changes the state in the
-// meantime, and the claim is read again only after a wait.
+// pass holds what a worker knows while it processes a claim once. The worker holds the lock of the
+// claim's volume, so nobody else changes the provisioning state during the pass. The state and the
+// claim are read at the start, and the claim is read again only after a wait.
 type pass struct {
 	uid   types.UID
 	start time.Time
 	state provisioning.State
-	// cached is the claim in the informer's cache, or nil if the cache doesn't have it. It tells
-	// whether the claim still needs a volume.
-	cached *corev1.PersistentVolumeClaim
+	// cachedClaim is the claim in the informer's cache, or nil if the cache doesn't have it. This
+	// version tells whether the claim still needs a volume.
+	cachedClaim *corev1.PersistentVolumeClaim
 	// caughtUp reports that the cache has all changes from before this process became the leader.
 	caughtUp bool
 	// claim is the version of the claim that the request was planned for, or else the cached one.
@@ -36,35 +36,39 @@ type pass struct {
 	secret *corev1.Secret
 	// next tells the workqueue when to retry the claim. The last call of step sets it.
 	next loop.Result
-	// awaitsPV is set if forgetSaved has kept the state, and has chosen when to look again.
+	// awaitsPV means that the state is kept until the cache has the saved PersistentVolume, and
+	// that forgetSaved has scheduled the next check.
 	awaitsPV bool
-	// awaitsTurn is set if the claim waits for its turn at its data source, and must keep its place.
+	// awaitsTurn means that the claim is in line for a call from its data source, and must stay in
+	// line.
 	awaitsTurn bool
 }
 
 // withPass calls process while it holds the lock of the claim's volume. If another worker holds the
-// lock, it returns immediately, and retry is called when the lock is released. If process panics,
-// the claim is put into a state from which it can continue, and the caller must recover.
+// lock, withPass returns immediately, and retry is called when the lock is released. withPass
+// doesn't recover from a panic in process, so the caller must do that.
 func (c *Controller) withPass(
 	ctx context.Context, uid types.UID, retry func(types.UID), process func(*pass) loop.Result,
 ) loop.Result {
-	release, ok := c.locks.Try(func() { retry(uid) }, c.lockName(uid))
+	unlock, ok := c.locks.Try(func() { retry(uid) }, c.lockName(uid))
 	if !ok {
 		return loop.Wait()
 	}
-	defer release()
+	defer unlock()
 
 	p := c.newPass(uid)
 	defer c.endPass(ctx, p)
-	finished := false
+
+	// If process panics, put the claim into a state from which a later pass can continue.
+	hasReturned := false
 	defer func() {
-		if !finished && p.state != nil {
+		if !hasReturned && p.state != nil {
 			c.step(ctx, p, provisioning.Interrupted{})
 		}
 	}()
 
 	next := process(p)
-	finished = true
+	hasReturned = true
 	return next
 }
 
@@ -79,18 +83,20 @@ func (c *Controller) lockName(uid types.UID) string {
 
 func (c *Controller) newPass(uid types.UID) *pass {
 	p := &pass{uid: uid, start: time.Now(), state: c.states.Get(uid)}
-	c.readClaim(p)
-	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cached)
+	c.refreshCachedClaim(p)
+	p.claim = cmp.Or(provisioning.ClaimOf(p.state), p.cachedClaim)
 	if s, ok := p.state.(provisioning.Unsaved); ok {
 		p.handle = s.Handle
 	}
 	return p
 }
 
-func (c *Controller) readClaim(p *pass) {
-	// Ask this first. Otherwise the cache could catch up just after an outdated claim was read from it.
+// refreshCachedClaim sets p.cachedClaim and p.caughtUp from the informer's cache.
+func (c *Controller) refreshCachedClaim(p *pass) {
+	// The order matters. If the claim were read first, the cache could catch up right afterwards,
+	// and an outdated claim would count as current.
 	p.caughtUp = c.cache.CaughtUp(cluster.Claims)
-	p.cached = c.informers.ClaimByUID(p.uid)
+	p.cachedClaim = c.informers.ClaimByUID(p.uid)
 }
 
 // operation returns the claim's CreateVolume operation, or the zero value if its state has none.
@@ -103,7 +109,7 @@ func (p *pass) operation() provisioning.Operation {
 // server. It returns nil if the claim is gone.
 func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
 	if p.caughtUp {
-		return p.cached, nil
+		return p.cachedClaim, nil
 	}
 	return c.liveClaim(ctx, p)
 }

@@ -30,14 +30,14 @@ var _ optional.CloneOperations = (*Controller)(nil)
 // on reading them, or ctx ends. The deleter calls it. It is safe for concurrent use.
 func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx) }
 
-// Clones tells the deleter which operations clone the volume of the given claim, including those of
-// earlier processes. released is when that volume was released. It is safe for concurrent use.
-func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clones []guard.Clone) {
-	// Read the recovered operations first. An unfinished one gets its state before it is dropped
-	// from Recovered, so this order doesn't miss it.
-	plans := c.states.Recovered.Copying(of.UID)
-	for _, plan := range append(plans, c.states.PlansFrom(source.ClaimKey(of.Namespace, of.Name))...) {
-		if plan.SourceUID != of.UID { // The source is another claim with the same name.
+// Clones tells the deleter which operations of this or an earlier process are cloning the volume of
+// sourceClaim. releasedAt is when that volume was released. Clones is safe for concurrent use.
+func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time.Time) (clones []guard.Clone) {
+	// Read the operations of earlier processes first. When such an operation is resumed, it gets a
+	// state before it is dropped from Recovered, so this order can't miss it.
+	plans := c.states.Recovered.Copying(sourceClaim.UID)
+	for _, plan := range append(plans, c.states.PlansFrom(source.ClaimKey(sourceClaim.Namespace, sourceClaim.Name))...) {
+		if plan.SourceUID != sourceClaim.UID { // The source is another claim with the same name.
 			continue
 		}
 
@@ -45,8 +45,9 @@ func (c *Controller) Clones(of *corev1.ObjectReference, released time.Time) (clo
 		caughtUp := c.cache.CaughtUp(cluster.Claims)
 		if claim := c.informers.ClaimByUID(plan.Claim.UID); claimstate.IsBoundOrDeleted(claim) &&
 			(claim != nil || caughtUp) {
-			// Nobody waits for this clone, so it delays the deletion only for a limited time.
-			clone.Until = released.Add(c.retryMax)
+			// Nobody waits for this clone, so it delays the deletion only for a limited time. A
+			// claim that the cache lacks counts as deleted only if the cache has caught up.
+			clone.Until = releasedAt.Add(c.retryMax)
 		}
 		clones = append(clones, clone)
 	}
@@ -70,14 +71,15 @@ func (c *Controller) ForSource(key string) bool {
 // changed. It is safe for concurrent use.
 func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
 
-// VolumeEnded is like OperationEnded, but considers only the claim's operation for the given volume
-// name. That operation must not delay the deletion of another PV that the claim was bound to.
+// VolumeEnded is like OperationEnded, but considers the claim's operation only if it is for the
+// named volume. An operation must not delay the deletion of another PV that the claim was bound to.
 func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
 	return c.operations.VolumeEnded(claim, volumeName)
 }
 
-// Retain must return nil before the finalizer is removed from a PersistentVolume whose reclaim
-// policy was changed to Retain; see operations.Store.Retain. It is safe for concurrent use.
+// Retain must be called before the finalizer is removed from a PersistentVolume whose reclaim
+// policy was changed to Retain. If it returns an error, the finalizer must stay; see
+// operations.Store.Retain. It is safe for concurrent use.
 func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
 	c.endForeignRecords(pv)
 	return c.operations.Retain(pv.Name)
@@ -111,8 +113,8 @@ func (c *Controller) Circumstances(claim types.UID) rebind.Circumstances {
 	return c.rebinder.Circumstances(claim)
 }
 
-// PVExists must be called before a PersistentVolume is deleted. It ends the operation for that
-// volume, which would otherwise recreate the volume or the PersistentVolume afterwards. The caller
+// PVExists ends the operation for the volume of pv, and must be called before pv is deleted. An
+// operation that continued would recreate the volume or the PersistentVolume afterwards. The caller
 // must hold the lock of the volume.
 func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) {
 	if pv.Spec.ClaimRef == nil || !c.instance.Owns(pv) {
@@ -122,20 +124,22 @@ func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) 
 
 	uid := pv.Spec.ClaimRef.UID
 	p := c.newPass(uid)
-	open, isOpen := p.state.(provisioning.Uncertain)
+	uncertain, isUncertain := p.state.(provisioning.Uncertain)
 	unsaved, isUnsaved := p.state.(provisioning.Unsaved)
-	switch op, recovered := c.states.Recovered.Get(uid); {
-	case isOpen && open.Plan.VolumeName() == pv.Name:
+	switch op, isRecovered := c.states.Recovered.Get(uid); {
+	case isUncertain && uncertain.Plan.VolumeName() == pv.Name: // The last call got no final answer.
 		c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	case isUnsaved && unsaved.PV.Name == pv.Name &&
 		c.settings.IsVolumeOf(pv, uid, provisioning.CSIHandle(unsaved.PV), c.translator):
-		c.step(ctx, p, c.saved(p, unsaved))
-	case recovered && op.VolumeName == pv.Name && !provisioning.Outstanding(p.state):
+		// This process was still trying to save a PersistentVolume for the same volume.
+		c.step(ctx, p, c.noteSaved(p, unsaved))
+	case isRecovered && op.VolumeName == pv.Name && !provisioning.Outstanding(p.state):
+		// An earlier process has left the operation, and no worker has resumed it yet.
 		c.resumeRecovered(ctx, p, op, pv)
 	default:
 		return // The claim has no operation for this volume.
 	}
-	c.claims.Add(uid)
+	c.claimQueue.Add(uid)
 }
 
 // Waiting returns the claims that need a volume now, oldest first. With --node-deployment, it

@@ -20,24 +20,26 @@ import (
 // which is Recorded if the call may be sent, and Withdrawn if it may not.
 func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 	if !c.sharing.MayCreate(ctx, p.claim, p.operation().Plan) {
-		return provisioning.Withdrawn{}
+		return provisioning.Withdrawn{} // The driver may be deleting the same volume.
 	}
-	if _, first := p.state.(provisioning.Beginning); first {
+	if _, isFirstCall := p.state.(provisioning.Beginning); isFirstCall {
 		return c.recordOperation(ctx, p)
 	}
 	return c.recordChanges(ctx, p.operation())
 }
 
-// recordOperation records the new operation of the claim in a Lease, and waits for the write.
+// recordOperation records the claim's new operation in a Lease, and waits for the write. The claim can
+// change during that wait, so recordOperation then checks that the claim still needs the volume.
 func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.Input {
 	op := p.operation()
-	before := p.cached // The plan may have a newer version of the claim than the cache.
-	waiting, cancel := loop.UntilStop(ctx, 0)
+	// The check compares two cached versions, because the plan's claim may be newer than the cache.
+	claimBeforeWait := p.cachedClaim
+	waitCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown ends the wait without a grace period.
 	defer cancel()
 
 	// The callback runs while the write is delayed, and records an event for each new cause.
 	var lastCause string
-	result := c.operations.Record(waiting, recordOf(op), func(err error) {
+	result := c.operations.Record(waitCtx, recordOf(op), func(err error) {
 		if lastCause == "" {
 			// The delay is counted once as a failed attempt, although the attempt continues.
 			c.metrics.countReason(c.metrics.attemptsFailed, p.claim, string(provisioning.ReasonNotRecorded))
@@ -48,15 +50,16 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 		}
 	})
 
-	c.readClaim(p)
+	c.refreshCachedClaim(p) // This sets p.cachedClaim to the version after the wait.
 	// Unprotected means that the operation can't be recorded, and the driver is called anyway.
 	mayCall := result.State == operations.Recorded || result.State == operations.Unprotected
 	switch {
-	case !mayCall, !c.isStillWanted(before, p.cached, op.Plan.Class):
+	case !mayCall, !c.isStillWanted(claimBeforeWait, p.cachedClaim, op.Plan.Class):
+		// The operation's record doesn't allow a call, or the claim or its class has changed.
 		return provisioning.Withdrawn{}
 	case errors.Is(result.Err, cluster.ErrNotGranted), errors.Is(result.Err, apierr.ErrNoPodNamespace):
-		// Some drivers ship without this permission, and a hosted cluster may lack the pod's
-		// namespace. The log says so once, instead of a Warning on each claim.
+		// The Lease can't be written because the driver ships without that permission, or because a
+		// hosted cluster lacks the pod's namespace. The log says so once, so the claim gets no Warning.
 	case result.Err != nil:
 		c.events.Record(p.claim, provisioning.EventUnprotected(result.Err))
 	}
@@ -65,13 +68,15 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 
 // recordChanges updates the record of an operation before its call is repeated.
 func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operation) provisioning.Input {
-	waiting, cancel := loop.UntilStop(ctx, 0)
+	waitCtx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	switch state := c.operations.Rewrite(waiting, recordOf(op)).State; state {
+
+	switch state := c.operations.Rewrite(waitCtx, recordOf(op)).State; state {
 	case operations.Recorded, operations.Unprotected:
 		return provisioning.Recorded{Unprotected: state == operations.Unprotected}
 	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
-		// The record isn't written yet, or this process must not make the call.
+		// The record isn't written yet, another process has recorded the operation, or an
+		// administrator has ended the operation. The call must not be sent in any of these cases.
 	}
 	return provisioning.Withdrawn{}
 }
@@ -91,8 +96,8 @@ func (c *Controller) isStillWanted(before, after *corev1.PersistentVolumeClaim, 
 		return false
 	}
 
-	// Labels and third-party annotations are ignored, since they could just as well change during
-	// the call. Otherwise a controller that updates the claim faster than a Lease can be written
-	// would keep the claim from ever getting a volume.
+	// SameRequest ignores labels and third-party annotations, which could just as well change
+	// during the call. If they counted, a controller that updates the claim faster than a Lease can
+	// be written would keep the claim from ever getting a volume.
 	return claimstate.SameRequest(before, after)
 }

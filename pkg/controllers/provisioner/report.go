@@ -18,23 +18,24 @@ import (
 )
 
 // report tells the administrator to look in the storage system for a volume that an operation may
-// have left behind, with a logged error, metrics and an event on the claim. For a deleted claim,
-// the event goes on the operation's Lease instead or, if there is none, also on the sidecar's pod.
-func (c *Controller) report(ctx context.Context, p *pass, r provisioning.Report) {
-	reported := reportedVolume{name: r.Plan.VolumeName(), class: r.Plan.Class.Name, node: c.node}
-	r.Event.Message = withNode(r.Event.Message, c.node)
-	message := c.logReport(volumeLogger(ctx, reported.name, p.handle), r, reported, r.Plan.SelectedNode)
-	event := r.Event
-	event.Message = message.WithClaim(r.Plan.Claim.Namespace, r.Plan.Claim.Name, text.MaxEventBytes).String()
+// have left behind. It logs an error, updates the metrics and records an event.
+func (c *Controller) report(ctx context.Context, p *pass, report provisioning.Report) {
+	reported := reportedVolume{name: report.Plan.VolumeName(), class: report.Plan.Class.Name, node: c.node}
+	report.Event.Message = withNode(report.Event.Message, c.node)
+	message := c.logReport(volumeLogger(ctx, reported.name, p.handle), report, reported, report.Plan.SelectedNode)
+	event := report.Event
+	event.Message = message.WithClaim(report.Plan.Claim.Namespace, report.Plan.Claim.Name, text.MaxEventBytes).String()
 
+	// The event belongs on the claim. If the claim is deleted, the event goes on the operation's Lease
+	// instead. If there is no Lease either, the sidecar's pod gets a copy of the claim's event.
 	lease := c.operations.LeaseOf(p.uid)
-	if lease != nil && mayRejectEvents(p.cached) {
+	if lease != nil && mayRejectEvents(p.cachedClaim) {
 		c.recordReport(lease, event)
 		return
 	}
 
-	c.events.Record(r.Plan.Claim, event)
-	if c.pod != nil && mayRejectEvents(p.cached) {
+	c.events.Record(report.Plan.Claim, event)
+	if c.pod != nil && mayRejectEvents(p.cachedClaim) {
 		c.recordReport(c.pod, event)
 	}
 }
@@ -46,15 +47,16 @@ func (c *Controller) ReportPV(
 ) {
 	reported := reportedVolume{name: pv.Name, class: pv.Spec.StorageClassName}
 	node := c.nodeOf(pv)
-	// Only this node's own volumes get the node label. For any other, the label would point to a
-	// different volume of the same name.
+	// Only this node's own volumes get the metric label "node". On a volume of another node, the
+	// label would point to a different volume with the same name.
 	if node == c.node {
 		reported.node = c.node
 	}
 	event.Message = withNode(event.Message, node)
 	message := c.logReport(klog.FromContext(ctx), provisioning.Report{Reason: reason, Event: event}, reported, "")
 
-	// A claimRef without a UID only reserves the volume, for a PVC that may never have had it.
+	// Name the claim only if the claimRef has a UID. Without a UID, the claimRef merely reserves
+	// the volume, and the PVC may never have used it.
 	if claim := pv.Spec.ClaimRef; claim != nil && claim.UID != "" {
 		message = message.WithClaim(claim.Namespace, claim.Name, text.MaxEventBytes)
 	}
@@ -77,7 +79,7 @@ func (c *Controller) recordReport(object runtime.Object, event provisioning.Even
 // unfinished, a Warning is recorded on the operation's Lease too.
 func (c *Controller) recordEvent(p *pass, event provisioning.Event) {
 	c.events.Record(p.claim, event)
-	if event.Type != corev1.EventTypeWarning || !mayRejectEvents(p.cached) || !provisioning.Outstanding(p.state) {
+	if event.Type != corev1.EventTypeWarning || !mayRejectEvents(p.cachedClaim) || !provisioning.Outstanding(p.state) {
 		return
 	}
 
@@ -94,8 +96,8 @@ func (c *Controller) forgetLeaseEvents(claim types.UID) {
 	}
 }
 
-// mayRejectEvents reports whether the claim, which is nil if it is gone, may have been deleted along
-// with its namespace. Such a namespace accepts no new event.
+// mayRejectEvents reports whether the claim's namespace may reject new events, because the claim
+// may have been deleted along with the namespace. claim is nil if it is gone.
 func mayRejectEvents(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil
 }
@@ -116,7 +118,7 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 	if c.node == "" || c.instance.Owns(pv) {
 		return c.node
 	}
-	// Any node may remove the finalizer, and then reports a volume that another one has created.
+	// Any node may remove the finalizer, and then reports a volume that another node has created.
 	return nodelocal.ProvisionedOn(pv, c.settings.Driver)
 }
 

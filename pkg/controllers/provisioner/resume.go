@@ -19,8 +19,9 @@ import (
 // readyTimeout limits how long the first claim waits for the Leases of earlier processes to be read.
 const readyTimeout = 5 * time.Second
 
-// awaitRecovered waits for the recovered operations, which are the unfinished CreateVolume calls that
-// earlier processes have recorded. They should resume before new ones from the same data source begin.
+// awaitRecovered waits until the recovered operations have been read. These are the unfinished
+// CreateVolume operations that earlier processes have recorded in Leases. They should resume before
+// a new operation from the same data source begins.
 func (c *Controller) awaitRecovered(ctx context.Context) {
 	if c.recording {
 		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
@@ -34,7 +35,7 @@ func (c *Controller) awaitRecovered(ctx context.Context) {
 func (c *Controller) resumeIfRecovered(ctx context.Context, p *pass) error {
 	op, found := c.states.Recovered.Get(p.uid)
 	if !found || provisioning.Outstanding(p.state) {
-		return nil
+		return nil // There is nothing to resume, or this process has an operation for the claim already.
 	}
 
 	ctx = withClaim(ctx, klog.KRef(op.Claim.Namespace, op.Claim.Name))
@@ -51,36 +52,37 @@ func (c *Controller) resumeIfRecovered(ctx context.Context, p *pass) error {
 // resumeRecovered turns the operation of an earlier process into the state of its claim. pv is the
 // PersistentVolume with the name of the operation's volume, or nil if there is none.
 func (c *Controller) resumeRecovered(ctx context.Context, p *pass, op operations.Operation, pv *corev1.PersistentVolume) {
-	in := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
-	claim := p.cached
+	input := provisioning.Recovered{Plan: op.Plan(), Progress: op.Progress, Takeover: op.Takeover}
+	claim := p.cachedClaim
 	if claim != nil {
-		in.Plan.Claim.ResourceVersion = claim.ResourceVersion
-		in.Plan.Claim.CreationTimestamp = claim.CreationTimestamp
+		input.Plan.Claim.ResourceVersion = claim.ResourceVersion
+		input.Plan.Claim.CreationTimestamp = claim.CreationTimestamp
 	}
-	p.claim = in.Plan.Claim
+	p.claim = input.Plan.Claim
 
-	if c.instance.EndsOperation(pv, claim) {
-		in.PV = pv.Name
+	if c.instance.EndsOperation(pv, claim) { // The volume already has its PersistentVolume.
+		input.PV = pv.Name
 		p.handle = c.reader.HandleOf(pv)
 		c.endForeignRecords(pv)
 	}
 
-	if in.PV != "" || !op.Progress.EndsAt.IsZero() {
+	// The operation has finished if its PersistentVolume exists, or if its record has an end time.
+	if input.PV != "" || !op.Progress.EndsAt.IsZero() {
 		volumeLogger(ctx, op.VolumeName, p.handle).V(2).Info(
 			"The operation of an earlier process has saved its PersistentVolume")
-		// Drop it before the step, which releases the data source only if no operation needs it.
+		// Drop the operation first, because step releases only a data source that no operation needs.
 		c.states.Recovered.Drop(op.Claim.UID)
 	} else {
 		klog.FromContext(ctx).Info("Taking over an operation",
 			"driver", op.Driver, "volume", op.VolumeName, "unattended", op.Progress.Unattended)
-		// Drop it after the step, so that other controllers can see the operation at all times.
+		// Drop the operation only after step, so that other controllers can see it at all times.
 		defer c.states.Recovered.Drop(op.Claim.UID)
 	}
-	c.step(ctx, p, in)
+	c.step(ctx, p, input)
 }
 
-// withFullTopology returns the plan with its full topology requirement, if an earlier process has
-// recorded only a part of it because of its size. After an error, it returns the plan unchanged.
+// withFullTopology returns the plan with its full topology requirement. An earlier process may have
+// recorded only a part of a large requirement. After an error, the plan is returned unchanged.
 func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Plan) (*provisioning.Plan, error) {
 	if !plan.TopologyReduced || c.reader.Topologies == nil {
 		return plan, nil
@@ -105,7 +107,7 @@ func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Pl
 // requireTopology computes the topology requirement of a recovered plan. A Lease doesn't record
 // allowedTopologies, so they are taken from the StorageClass if it still exists.
 func (c *Controller) requireTopology(
-	ctx context.Context, plan *provisioning.Plan, where provisioning.Placement,
+	ctx context.Context, plan *provisioning.Plan, placement provisioning.Placement,
 ) (*csi.TopologyRequirement, error) {
 	class := plan.Class
 	if current := c.reader.ServedClass(class.Name); current != nil {
@@ -114,7 +116,7 @@ func (c *Controller) requireTopology(
 			return nil, err
 		}
 	}
-	return c.reader.Topologies.Require(ctx, c.settings.TopologyRequest(plan.Claim, class, where))
+	return c.reader.Topologies.Require(ctx, c.settings.TopologyRequest(plan.Claim, class, placement))
 }
 
 // operationListener queues claims when their operations change.
@@ -122,7 +124,7 @@ type operationListener struct{ c *Controller }
 
 // Changed implements operations.Listener.
 func (l operationListener) Changed(claim types.UID) {
-	l.c.claims.Add(claim)
+	l.c.claimQueue.Add(claim)
 	for _, changed := range l.c.operationChanged {
 		changed(claim)
 	}
@@ -132,7 +134,7 @@ func (l operationListener) Changed(claim types.UID) {
 func (l operationListener) Recovered(op operations.Operation) {
 	l.c.states.Recovered.Put(op)
 	l.c.sourceLimiter.MarkBusy(op.Plan().Claim)
-	l.c.claims.Add(op.Claim.UID)
+	l.c.claimQueue.Add(op.Claim.UID)
 }
 
 // Reported implements operations.Listener.

@@ -45,8 +45,8 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 		return formerMarker{}, c.settings.Ours(claim)
 	}
 
-	// Each instance resumes the operations of its own node. If the claim is being deleted, any
-	// instance removes the marker.
+	// The marker must name this driver. With node deployment, a marker that names a node is left to
+	// the instance on that node, unless the claim is being deleted.
 	node := c.node
 	return marker, marker.Driver == c.settings.Driver &&
 		(node == "" || marker.Node == "" || marker.Node == node || claim.DeletionTimestamp != nil)
@@ -55,11 +55,12 @@ func (c *Controller) formerMarkerOf(claim *corev1.PersistentVolumeClaim) (former
 // syncFormerMarker removes the marker from the claim. If the claim's volume may exist, it first
 // records the operation in a Lease, and the operation then continues like any other recovered one.
 func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, marker formerMarker) loop.Result {
-	claim := p.cached
+	claim := p.cachedClaim
 	node := c.node
-	ours := marker.UID == claim.UID && c.settings.Ours(claim) && (node == "" || marker.Node == node)
-	if ours && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
-		if next, ok := c.recordMarked(ctx, p, marker); !ok {
+	isOurs := marker.UID == claim.UID && c.settings.Ours(claim) && (node == "" || marker.Node == node)
+	// The operation is unfinished if the claim is unbound and has no PersistentVolume.
+	if isOurs && claim.Spec.VolumeName == "" && c.reader.ProvisionedPV(claim) == nil {
+		if next, mayRemove := c.recordMarked(ctx, p, marker); !mayRemove {
 			return next
 		}
 	}
@@ -78,14 +79,14 @@ func (c *Controller) syncFormerMarker(ctx context.Context, p *pass, marker forme
 			"finalizer", wellknown.FinalizerProvisioningInProgress)
 		return loop.Requeue()
 	}
-	return loop.RequeueAfter(0)
+	return loop.RequeueAfter(0) // The next pass handles the claim without its marker.
 }
 
-// recordMarked plans the request of a marked claim again, and records the operation. It reports
-// whether the marker may be removed, which is also the case if the request can't be rebuilt. If it
-// returns false, the result tells the workqueue when to retry.
+// recordMarked plans the request of a marked claim again, and records the operation. It returns
+// true if the marker may be removed: either the operation continues without the marker, or its
+// request can't be rebuilt. If it returns false, the result tells the workqueue when to retry.
 func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMarker) (loop.Result, bool) {
-	claim := p.cached
+	claim := p.cachedClaim
 	settings := c.settings
 	settings.VolumeNameTemplate = volume.NameTemplate{} // Pre-releases had no name template.
 	volumeName, _ := settings.ClaimVolumeName(claim)
@@ -100,7 +101,7 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMar
 	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: marker.Node, Outstanding: true})
 	plan, _, err := provisioning.MakePlan(facts, settings)
 	switch {
-	case err != nil && facts.Unread():
+	case err != nil && facts.Unread(): // A read has failed, so a later plan may succeed.
 		klog.FromContext(ctx).Info("Cannot resume the operation of a pre-release, trying again",
 			"volume", volumeName, "err", err.Error())
 		return loop.Requeue(), false
@@ -109,9 +110,9 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMar
 		return loop.Done(), true
 	}
 
-	waiting, cancel := loop.UntilStop(ctx, 0)
+	waitCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown ends the wait without a grace period.
 	defer cancel()
-	switch status := c.operations.Record(waiting, operations.Of(plan), func(error) {}); status.State {
+	switch status := c.operations.Record(waitCtx, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:
 		c.step(ctx, p, provisioning.Recovered{
 			Plan:        plan,
@@ -119,6 +120,7 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMar
 			Progress:    provisioning.Progress{RequestedAt: time.Now()},
 		})
 	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
+		// The record isn't written yet, or this process must not begin the operation.
 		c.operations.Withdraw(claim.UID)
 		return loop.Requeue(), false
 	}

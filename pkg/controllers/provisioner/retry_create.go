@@ -17,60 +17,65 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// retryCreate continues an open operation: an earlier CreateVolume call has ended without a final
-// answer, so the volume may exist. It reads the current claim, PersistentVolume and class, from which
-// the state machine decides whether to repeat the recorded request, send a new one, or give up.
-func (c *Controller) retryCreate(ctx context.Context, p *pass, s provisioning.Uncertain) loop.Result {
-	recorded := s.Plan
-	if in := c.mustEnd(ctx, p); in != nil {
-		return c.step(ctx, p, in)
+// retryCreate continues an open operation. An operation is open if an earlier CreateVolume call has
+// ended without a final answer, so the volume may exist. retryCreate reads the current claim,
+// PersistentVolume and class. The state machine then decides whether to repeat the recorded
+// request, send a new request, or give up.
+func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisioning.Uncertain) loop.Result {
+	recordedPlan := state.Plan
+	if input := c.forcedEnd(ctx, p); input != nil {
+		return c.step(ctx, p, input)
 	}
 
 	claim, claimErr := c.currentClaim(ctx, p)
-	pv, pvErr := c.currentPV(ctx, recorded.VolumeName())
+	pv, pvErr := c.currentPV(ctx, recordedPlan.VolumeName())
 	if err := errors.Join(claimErr, pvErr); err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot continue the operation, trying again", "volume", recorded.VolumeName())
+		klog.FromContext(ctx).Error(err, "Cannot continue the operation, trying again",
+			"volume", recordedPlan.VolumeName())
 		return loop.Requeue()
 	}
-	if c.instance.EndsOperation(pv, claim) {
+	if c.instance.EndsOperation(pv, claim) { // The volume already has its PersistentVolume.
 		c.endForeignRecords(pv)
 		return c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	}
 
-	class := c.reader.ServedClass(recorded.Class.Name)
-	in := provisioning.Observed{Standing: provisioning.StandingOf(recorded, claim, class, c.node)}
+	// The standing says whether the claim still needs the volume (Living), no longer needs it
+	// (Orphaned), or is waiting for a node.
+	class := c.reader.ServedClass(recordedPlan.Class.Name)
+	input := provisioning.Observed{Standing: provisioning.StandingOf(recordedPlan, claim, class, c.node)}
 	switch {
-	case in.Standing == provisioning.Orphaned:
-		if end := c.endOfOrphan(ctx, s.Operation); end != nil {
+	case input.Standing == provisioning.Orphaned:
+		if end := c.endOfOrphan(ctx, state.Operation); end != nil {
 			return c.step(ctx, p, end)
 		}
-		in.Changed = recorded.ClassChanged(class)
-	case in.Standing == provisioning.WaitingForNode:
+		input.Changed = recordedPlan.ClassChanged(class)
+	case input.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	case s.Calls.LastInvalid && c.sharing.HasEarlierName(s.Plan):
-		// The driver has rejected the request, so the volume may get the name that the current flags
-		// produce. After any other answer the name must stay, or a volume with that name could leak.
-		recorded = withoutName(recorded)
+	case state.Calls.LastInvalid && c.sharing.HasEarlierName(state.Plan):
+		// The driver has rejected the request as invalid, so the volume may get the name that the
+		// current flags produce. After any other answer the name must stay, or a volume could leak.
+		recordedPlan = withoutName(recordedPlan)
 	default:
-		if blocked, next := c.pauses.StillBlocked(ctx, s.Blocked, claim, class); blocked {
+		if blocked, next := c.pauses.StillBlocked(ctx, state.Blocked, claim, class); blocked {
 			return next
 		}
 	}
 
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
-	if in.Standing == provisioning.Living && class != nil {
-		reading, cancel := loop.UntilStop(ctx, 0)
+	if input.Standing == provisioning.Living && class != nil {
+		readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
 		defer cancel()
-		in = c.replan(reading, recorded, claim, class)
-		if reading.Err() != nil {
+		input = c.replan(readCtx, recordedPlan, claim, class)
+		if readCtx.Err() != nil {
 			return loop.Requeue() // A shutdown has canceled the reads.
 		}
 	}
-	if in.Err != nil {
-		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: in.Err})
+
+	if input.Err != nil {
+		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: input.Err})
 	}
-	return c.step(ctx, p, in)
+	return c.step(ctx, p, input)
 }
 
 // endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is
@@ -90,9 +95,9 @@ func (c *Controller) replan(
 ) provisioning.Observed {
 	where := provisioning.Placement{Node: volume.SelectedNode(claim), Outstanding: true}
 	facts := c.reader.Facts(ctx, claim, class, where)
-	in := provisioning.Replan(recorded, facts, c.settings)
-	c.causes.Observe(facts, in.Err)
-	return in
+	input := provisioning.Replan(recorded, facts, c.settings)
+	c.causes.Observe(facts, input.Err)
+	return input
 }
 
 // withoutName returns a copy of the plan without a volume name, which provisioning.Replan then chooses.
@@ -103,13 +108,15 @@ func withoutName(plan *provisioning.Plan) *provisioning.Plan {
 	return &unnamed
 }
 
-// prepareRetry reads the Secret and protects the data source for a further call of an open
-// operation. If the call has to wait, it returns nil and sets p.next.
+// prepareRetry reads the Secret and protects the data source before a further call of an open
+// operation. If the call has to wait, prepareRetry returns nil and sets p.next.
 func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisioning.PrepareCall) provisioning.Input {
 	op := p.operation()
+	// A plan from an earlier process was read from a Lease, which others may be able to write. Its
+	// Secret is used only if the StorageClass still names that Secret.
 	if op.Recovered {
 		class := c.cache.Class(call.Plan.Class.Name)
-		if cause := c.settings.SecretsChanged(call.Plan, class, p.cached, c.translator); cause != "" {
+		if cause := c.settings.SecretsChanged(call.Plan, class, p.cachedClaim, c.translator); cause != "" {
 			trace.Fail(ctx, errors.New(cause))
 			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
 				"volume", call.Plan.VolumeName(), "reason", cause)
@@ -126,8 +133,9 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 			return nil
 		}
 		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
-		p.secret, err = c.prepare(ctx, plan, nil, true)
+		p.secret, err = c.prepare(ctx, plan, nil, true) // true means that the volume may exist already.
 	}
+
 	switch {
 	case errors.Is(err, errStopped):
 		p.next = loop.Requeue()
@@ -137,13 +145,14 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 	}
 
 	if call.Changed {
-		c.claims.Forget(p.uid) // A changed request starts with the shortest backoff.
+		c.claimQueue.Forget(p.uid) // A changed request starts with the shortest backoff.
 	}
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
 }
 
-// mustEnd returns the input that ends an operation if this process must not continue it, or else nil.
-func (c *Controller) mustEnd(ctx context.Context, p *pass) provisioning.Input {
+// forcedEnd returns the input that ends an operation which this process must not continue.
+// It returns nil if the operation may continue.
+func (c *Controller) forcedEnd(ctx context.Context, p *pass) provisioning.Input {
 	plan := p.operation().Plan
 	logger := volumeLogger(ctx, plan.VolumeName(), p.handle)
 	switch err := c.operations.Stopped(plan.Claim.UID); {

@@ -17,25 +17,26 @@ import (
 )
 
 // syncUnsaved retries a PersistentVolume that couldn't be saved after its volume was created. It
-// processes the workqueue c.unsaved, whose keys are the UIDs of claims.
+// processes the workqueue c.saveQueue, whose keys are the UIDs of claims.
 func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result {
-	return c.withPass(ctx, uid, c.unsaved.Add, func(p *pass) loop.Result {
+	return c.withPass(ctx, uid, c.saveQueue.Add, func(p *pass) loop.Result {
 		c.saveOrder.remove(uid)
 		next := c.retrySave(ctx, p)
-		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
+		if _, isUnsaved := p.state.(provisioning.Unsaved); isUnsaved {
 			c.saveLimit.countFailure()
 			c.saveOrder.add(p.claim)
 			return next
 		}
 
-		// Whatever rejected the PersistentVolume may now allow others of its namespace too.
-		if _, saved := p.state.(provisioning.Saved); saved {
-			for _, neighbor := range c.saveOrder.moveAhead(p.claim.Namespace) {
-				c.unsaved.Add(neighbor)
+		// The API server has now accepted this PersistentVolume, so it may accept others for the
+		// same namespace too. Retry some of them early.
+		if _, isSaved := p.state.(provisioning.Saved); isSaved {
+			for _, otherClaim := range c.saveOrder.moveAhead(p.claim.Namespace) {
+				c.saveQueue.Add(otherClaim)
 			}
 		}
 		if next != loop.Done() { // Any further work belongs to the queue of claims.
-			c.claims.AddAfter(uid, max(next.Delay(), c.retryStart))
+			c.claimQueue.AddAfter(uid, max(next.Delay(), c.retryStart))
 		}
 		return loop.Done()
 	})
@@ -43,7 +44,7 @@ func (c *Controller) syncUnsaved(ctx context.Context, uid types.UID) loop.Result
 
 // retrySave tries again to save the PersistentVolume of the claim, if it is unsaved.
 func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
-	s, ok := p.state.(provisioning.Unsaved)
+	state, ok := p.state.(provisioning.Unsaved)
 	if !ok {
 		return loop.Done()
 	}
@@ -52,50 +53,53 @@ func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 
 	// An administrator or another process may have ended the operation in its Lease.
 	c.operations.Confirm(ctx, p.uid)
-	if in := c.mustEnd(ctx, p); in != nil {
-		return c.step(ctx, p, in)
+	if input := c.forcedEnd(ctx, p); input != nil {
+		return c.step(ctx, p, input)
 	}
 
-	in := c.savePV(ctx, p)
-	if refused, ok := in.(provisioning.PVRefused); ok && apierr.Refused(refused.Err) {
-		in = cmp.Or(c.correctedClass(ctx, p, s), in)
+	input := c.savePV(ctx, p)
+	if refused, ok := input.(provisioning.PVRefused); ok && apierr.Refused(refused.Err) {
+		input = cmp.Or(c.replanIfClassChanged(ctx, p, state), input)
 	}
-	return c.step(ctx, p, in)
+	return c.step(ctx, p, input)
 }
 
-// correctedClass handles a rejected PersistentVolume whose StorageClass has changed, which may be the
-// fix. It returns the input that makes the state machine send a new CreateVolume request, or else
-// nil. The PersistentVolume isn't retried meanwhile, so it must be possible to build that request.
-func (c *Controller) correctedClass(ctx context.Context, p *pass, s provisioning.Unsaved) provisioning.Input {
-	class := c.reader.ServedClass(s.Plan.Class.Name)
-	if !s.Plan.ClassChanged(class) {
+// replanIfClassChanged handles a rejected PersistentVolume whose StorageClass has changed since, because
+// the change may be the fix. It returns the input that makes the state machine send a new
+// CreateVolume request. The machine then stops retrying the PersistentVolume, so replanIfClassChanged
+// returns nil unless the new request can be built.
+func (c *Controller) replanIfClassChanged(ctx context.Context, p *pass, state provisioning.Unsaved) provisioning.Input {
+	class := c.reader.ServedClass(state.Plan.Class.Name)
+	if !state.Plan.ClassChanged(class) {
 		return nil
 	}
 
-	ctx, cancel := loop.UntilStop(ctx, 0)
+	ctx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
 	defer cancel()
 	claim, err := c.liveClaim(ctx, p)
-	if err != nil || provisioning.StandingOf(s.Plan, claim, class, c.node) != provisioning.Living {
-		return nil
+	if err != nil || provisioning.StandingOf(state.Plan, claim, class, c.node) != provisioning.Living {
+		return nil // The claim may no longer need a volume, or is waiting for a node.
 	}
-	// Admission rejects a create before the API server would report that the name is taken. An existing
-	// PersistentVolume of that name would end the reopened operation, even if it has another volume.
-	if pv, err := c.reader.PV(ctx, s.PV.Name); err != nil || pv != nil {
+
+	// The rejection doesn't prove that the PersistentVolume is missing, because admission runs
+	// before the API server checks the name. If a PersistentVolume with that name exists, it would
+	// end the reopened operation, even if it has another volume.
+	if pv, err := c.reader.PV(ctx, state.PV.Name); err != nil || pv != nil {
 		return nil
 	}
 
-	if in := c.replan(ctx, s.Plan, claim, class); in.Plan != nil {
-		return in
+	if input := c.replan(ctx, state.Plan, claim, class); input.Plan != nil {
+		return input
 	}
 	return nil
 }
 
 // saveFailed logs and counts a PersistentVolume that was not saved, and returns result unchanged.
 func (c *Controller) saveFailed(
-	ctx context.Context, s provisioning.Unsaved, result provisioning.Input,
+	ctx context.Context, state provisioning.Unsaved, result provisioning.Input,
 ) provisioning.Input {
 	c.metrics.saveFailed.Inc()
-	logger := volumeLogger(ctx, s.PV.Name, s.Handle)
+	logger := volumeLogger(ctx, state.PV.Name, state.Handle)
 	logRetry := func(err error) {
 		trace.Fail(ctx, err)
 		logger.Error(err, "Cannot save PersistentVolume, trying again")
@@ -109,7 +113,7 @@ func (c *Controller) saveFailed(
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
 		logger.Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one")
-		c.attemptFailed(s.Plan.Claim, provisioning.ReasonBadVolume)
+		c.attemptFailed(state.Plan.Claim, provisioning.ReasonBadVolume)
 	case provisioning.Abandoned:
 		trace.Fail(ctx, errors.New(result.Cause))
 	}
@@ -118,19 +122,19 @@ func (c *Controller) saveFailed(
 
 // classifySaveError returns the state machine's input after creating the PV has failed with err.
 func (c *Controller) classifySaveError(
-	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing, err error,
+	ctx context.Context, p *pass, state provisioning.Unsaved, standing provisioning.Standing, err error,
 ) provisioning.Input {
 	refused := provisioning.PVRefused{Err: err, Orphaned: standing == provisioning.Orphaned}
 	if !apierrors.IsAlreadyExists(err) {
 		refused.Invalid = apierrors.IsInvalid(err)
-		refused.Unwanted = c.isUnwanted(ctx, p, s, err)
+		refused.Unwanted = c.isUnwanted(ctx, p, state, err)
 		return refused
 	}
 
 	// An earlier request or another process may have saved the same volume.
-	live, readErr := c.reader.PV(ctx, s.PV.Name)
+	live, readErr := c.reader.PV(ctx, state.PV.Name)
 	if live != nil {
-		return c.instance.CompareExisting(s.PV, live, refused.Orphaned)
+		return c.instance.CompareExisting(state.PV, live, refused.Orphaned)
 	}
 	if readErr != nil {
 		refused.Err = fmt.Errorf("%w; and %w", err, readErr)
@@ -138,30 +142,35 @@ func (c *Controller) classifySaveError(
 	return refused
 }
 
-// isUnwanted reports whether a PersistentVolume that the API server has rejected with err would be
-// deleted with its volume as soon as it was saved. It returns false if err is temporary, if the
-// PersistentVolume exists, or if a read fails.
-func (c *Controller) isUnwanted(ctx context.Context, p *pass, s provisioning.Unsaved, err error) bool {
-	// A 404 for a create comes from something in front of the API server, which would also report
-	// the claim as gone.
+// isUnwanted reports whether saving a rejected PersistentVolume would only get it deleted, along
+// with its volume. The volume may then be deleted without a PersistentVolume. isUnwanted returns
+// false if the rejection, err, is temporary, if the PersistentVolume exists, or if a read fails.
+func (c *Controller) isUnwanted(ctx context.Context, p *pass, state provisioning.Unsaved, err error) bool {
+	// A 404 for a create comes from something in front of the API server, such as a proxy. The read
+	// of the claim below would get a 404 too, and the claim would seem to be gone.
 	if !apierr.Refused(err) || apierrors.IsNotFound(err) {
 		return false
 	}
-	if !s.IsUnwanted(p.cached) { // If the cache is behind, a later retry sees the deletion.
+
+	// The cache and the API server must both show the deletion. If the cache lags, a later retry
+	// sees it.
+	if !state.IsUnwanted(p.cachedClaim) {
 		return false
 	}
-	if claim, err := c.liveClaim(ctx, p); err != nil || !s.IsUnwanted(claim) {
+	if claim, err := c.liveClaim(ctx, p); err != nil || !state.IsUnwanted(claim) {
 		return false
 	}
+
 	// An earlier request may have succeeded although its response was lost.
-	pv, err := c.reader.PV(ctx, s.PV.Name)
+	pv, err := c.reader.PV(ctx, state.PV.Name)
 	return err == nil && pv == nil
 }
 
 // unsavedFlowOf is like flowOf, but for the queue of unsaved PersistentVolumes.
 func (c *Controller) unsavedFlowOf(uid types.UID) loop.Flow {
 	if c.saveOrder.isAhead(uid) {
-		return loop.Flow{Class: string(uid)} // In a class of its own, the claim waits for no other namespace.
+		// Classes take turns in the queue. In a class of its own, the claim waits for no other namespace.
+		return loop.Flow{Class: string(uid)}
 	}
 	return c.flowOf(uid)
 }

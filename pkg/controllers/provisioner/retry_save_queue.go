@@ -18,9 +18,9 @@ const (
 	failedSavesBurst     = 100
 )
 
-// saveLimit limits the rate at which unsaved PersistentVolumes are retried. Only failures count, so
-// an admission policy that rejects thousands causes little load, and they are saved at full speed
-// once the policy allows them.
+// saveLimit limits the rate at which unsaved PersistentVolumes are retried. Only failed retries
+// count against the limit. If an admission policy rejects thousands of PersistentVolumes, they
+// cause little load. Once the policy allows them, they are saved at full speed.
 type saveLimit struct{ failures *rate.Limiter }
 
 func newSaveLimit() saveLimit {
@@ -42,12 +42,12 @@ func (l saveLimit) wait(ctx context.Context) error {
 // countFailure takes a token. Concurrent retries can overdraw the bucket, which prolongs the next wait.
 func (l saveLimit) countFailure() { l.failures.Reserve() }
 
-// aheadPerSuccess is how many other PersistentVolumes of the same namespace a successful retry
-// moves ahead. With two, a namespace that a policy has exempted is finished in a few rounds.
+// aheadPerSuccess is how many other PersistentVolumes of the same namespace move ahead after a
+// successful retry. With two, a namespace that a policy has exempted is finished in a few rounds.
 const aheadPerSuccess = 2
 
 // saveOrder chooses the unsaved PersistentVolumes that move ahead in the workqueue, where namespaces
-// otherwise take turns. It identifies them by the UID of their claim, and is safe for concurrent use.
+// normally take turns. It identifies each one by its claim's UID, and is safe for concurrent use.
 type saveOrder struct {
 	mu sync.Mutex
 	// namespaceOf has every claim that waits for a retry.
@@ -67,6 +67,7 @@ func (o *saveOrder) add(claim *corev1.PersistentVolumeClaim) {
 	if _, known := o.namespaceOf[claim.UID]; known { // A claim that was moved ahead keeps its place.
 		return
 	}
+
 	if o.waiting[claim.Namespace] == nil {
 		o.waiting[claim.Namespace] = sets.New[types.UID]()
 	}
@@ -98,6 +99,7 @@ func (o *saveOrder) moveAhead(namespace string) (claims []types.UID) {
 	return claims
 }
 
+// isAhead reports whether moveAhead has chosen the claim, and its retry hasn't begun yet.
 func (o *saveOrder) isAhead(claim types.UID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

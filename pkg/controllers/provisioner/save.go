@@ -23,22 +23,23 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 		return c.saveFailed(ctx, s, provisioning.PVRefused{Err: err})
 	}
 
-	in := c.trySave(ctx, p, s, standing)
-	if _, exists := in.(provisioning.PVExists); !exists {
-		return c.saveFailed(ctx, s, in)
+	input := c.trySave(ctx, p, s, standing)
+	if _, exists := input.(provisioning.PVExists); !exists {
+		return c.saveFailed(ctx, s, input)
 	}
 
 	volumeLogger(ctx, s.PV.Name, s.Handle).Info("Saved PersistentVolume")
-	c.readClaim(p)
-	saved := c.saved(p, s)
+	c.refreshCachedClaim(p)
+	saved := c.noteSaved(p, s)
 	saved.Orphaned = standing == provisioning.Orphaned
 	saved.Retained = s.Retains(saved.Orphaned)
 	return saved
 }
 
-// standingOf returns Living if the claim still needs the volume, and otherwise Orphaned.
+// standingOf returns Living if the claim still needs the volume, and Orphaned if the claim is
+// deleted or bound to another volume. It may refresh p.cachedClaim.
 func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (provisioning.Standing, error) {
-	isOrphaned := s.IsOrphaned(p.cached)
+	isOrphaned := s.IsOrphaned(p.cachedClaim)
 	if mustRereadClaim(p, s) {
 		live, err := c.reader.ClaimantBeforeSave(ctx, s.PV)
 		if err != nil {
@@ -46,11 +47,11 @@ func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Uns
 		}
 		isGone := live == nil || live.UID != p.uid
 
-		// By now, the cache can be newer than that read. Neither a deletion nor a binding is ever
-		// undone, so it is enough if one of the two shows it.
-		wasCached := p.cached != nil
-		c.readClaim(p)
-		isOrphanedInCache := wasCached && s.IsOrphaned(p.cached)
+		// The cache may have become newer than the live claim in the meantime. A deletion or a binding
+		// is never undone, so the claim is orphaned if either the cache or the live claim says so.
+		wasCached := p.cachedClaim != nil
+		c.refreshCachedClaim(p)
+		isOrphanedInCache := wasCached && s.IsOrphaned(p.cachedClaim)
 		isOrphaned = isGone || s.IsOrphaned(live) || isOrphanedInCache
 	}
 
@@ -60,13 +61,13 @@ func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Uns
 	return provisioning.Living, nil
 }
 
-// mustRereadClaim reports whether it takes a read from the API server to know that the claim still
-// needs the volume. For an ordinary claim, the cache is enough.
+// mustRereadClaim reports whether the claim must be read from the API server before its
+// PersistentVolume is saved. For an ordinary claim, the cache is enough.
 func mustRereadClaim(p *pass, s provisioning.Unsaved) bool {
 	// The cache of a new leader may not have the claim yet.
-	mayBeMissing := !p.caughtUp && p.cached == nil
-	// If the cache still shows a claim that is gone, the volume is deleted as soon as its
-	// PersistentVolume is saved. That is too risky for a volume that may already hold data.
+	mayBeMissing := !p.caughtUp && p.cachedClaim == nil
+	// The cache may still show a claim that is gone. The volume would then be deleted as soon as
+	// its PersistentVolume is saved, which is too risky for a volume that may already hold data.
 	return mayBeMissing || mayHoldData(s)
 }
 
@@ -74,8 +75,8 @@ func mustRereadClaim(p *pass, s provisioning.Unsaved) bool {
 func (c *Controller) trySave(
 	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing,
 ) provisioning.Input {
-	if in := c.sharing.WithholdIfTaken(ctx, s, standing); in != nil {
-		return in
+	if input := c.sharing.WithholdIfTaken(ctx, s, standing); input != nil {
+		return input
 	}
 	if standing == provisioning.Orphaned {
 		return c.saveUnclaimed(ctx, p, s)
@@ -95,12 +96,12 @@ func (c *Controller) createPV(
 	return provisioning.PVExists{Name: pv.Name}
 }
 
-// saved notes that the PersistentVolume was saved, and returns the state machine's input for that.
-func (c *Controller) saved(p *pass, s provisioning.Unsaved) provisioning.PVExists {
+// noteSaved notes that the PersistentVolume was saved, and returns the state machine's next input.
+func (c *Controller) noteSaved(p *pass, s provisioning.Unsaved) provisioning.PVExists {
 	c.operations.VolumeSaved(s.PV.Name)
 	c.failing.remove(p.uid)
 	c.metrics.saved(s.Plan)
-	return provisioning.PVExists{Name: s.PV.Name, Claim: p.cached}
+	return provisioning.PVExists{Name: s.PV.Name, Claim: p.cachedClaim}
 }
 
 // withGrantedFinalizers returns pv, or a copy without the protection finalizer if the sidecar has no
@@ -109,7 +110,7 @@ func (c *Controller) withGrantedFinalizers(pv *corev1.PersistentVolume) *corev1.
 	if !c.finalizers.Denied() {
 		return pv
 	}
-	bare := pv.DeepCopy()
-	bare.Finalizers, _ = cluster.RemoveFinalizer(bare.Finalizers, wellknown.FinalizerPV)
-	return bare
+	unprotected := pv.DeepCopy()
+	unprotected.Finalizers, _ = cluster.RemoveFinalizer(unprotected.Finalizers, wellknown.FinalizerPV)
+	return unprotected
 }

@@ -49,7 +49,7 @@ func TestSavedClaimWithStaleCache(t *testing.T) {
 		w.api.lag(true)
 		w.driver.answers(answer{after: 10 * time.Millisecond})
 		w.put(fixture.Claim("d").UID("uid-of-d").Class("fast").For(driverName).Obj())
-		w.c.claims.Add("uid-of-c")
+		w.c.claimQueue.Add("uid-of-c")
 		w.pass(20 * time.Second)
 		w.api.lag(false)
 		w.pass(20 * time.Second)

@@ -8,8 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// step feeds the input to the provisioning state machine and executes the resulting actions. Their
-// result is the next input, until there is none. It returns whether and when to retry the claim.
+// step feeds the input to the provisioning state machine, and executes the actions that the machine
+// returns. If an action has a result, that result is the machine's next input. step updates p.state
+// and the table of states, and returns whether and when to retry the claim.
 //
 // doc.go traces a failure. An ordinary claim makes five transitions, the first four in a single call:
 //
@@ -19,29 +20,30 @@ import (
 //	Creating   Created    Unsaved     SavePV (save.go)
 //	Unsaved    PVExists   Saved       EndOperation, RecordEvent, ReleaseSource
 //	Saved      NotNeeded  none        none; forget.go sends this input once the claim is bound
-func (c *Controller) step(ctx context.Context, p *pass, in provisioning.Input) loop.Result {
+func (c *Controller) step(ctx context.Context, p *pass, input provisioning.Input) loop.Result {
 	p.next = loop.Done()
-	for in != nil {
+	for input != nil {
 		var actions []provisioning.Action
-		p.state, actions = c.machine.Step(p.state, in, time.Now())
+		p.state, actions = c.machine.Step(p.state, input, time.Now())
 		c.states.Put(p.uid, p.state)
 
-		in = nil
+		input = nil
 		for _, action := range actions {
-			// The earlier result would be lost. TestOnlyTheLastActionHasAResult rules this out.
-			if in != nil {
+			// The previous action's result would be lost. TestOnlyTheLastActionHasAResult rules
+			// this out.
+			if input != nil {
 				panic("only the last action of a step may have a result")
 			}
-			in = c.execute(ctx, p, action)
+			input = c.execute(ctx, p, action)
 		}
 	}
 
 	if op, found := provisioning.OperationOf(p.state); found {
 		c.operations.SetProgress(p.uid, op.Progress)
 	}
-	// If too many operations have outlived their claims, queue the oldest so that they are ended.
+	// If too many operations have outlived their claims, queue the oldest so that a worker ends them.
 	for _, surplus := range c.states.EvictOrphans(time.Now()) {
-		c.claims.Add(surplus)
+		c.claimQueue.Add(surplus)
 	}
 	return p.next
 }
@@ -55,12 +57,12 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	case provisioning.CreateVolume:
 		return c.createVolume(ctx, p)
 	case provisioning.SavePV:
-		in := c.savePV(ctx, p)
-		// This refusal counts as a failed attempt, unlike those of the retries in retry_save.go.
-		if _, refused := in.(provisioning.PVRefused); refused {
+		input := c.savePV(ctx, p)
+		// A refusal counts as a failed attempt here, but not during the retries in retry_save.go.
+		if _, refused := input.(provisioning.PVRefused); refused {
 			c.attemptFailed(p.claim, provisioning.ReasonNotSaved)
 		}
-		return in
+		return input
 	case provisioning.PrepareCall:
 		return c.prepareRetry(ctx, p, action)
 	case provisioning.DeleteVolume:

@@ -16,37 +16,40 @@ import (
 // syncClaim processes the claim with the UID, which a worker has taken from the workqueue. The
 // result tells the workqueue whether and when to retry.
 func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
-	// This blocks only during a shutdown, whose tasks count as workers.
+	// Acquire blocks only during a shutdown, when the shutdown tasks share this limit with the workers.
 	if c.busyWorkers.Acquire(ctx, 1) != nil {
 		return loop.Requeue()
 	}
 	defer c.busyWorkers.Release(1)
-	concluded := c.rebinder.Conclude(ctx, uid)
 
-	return c.withPass(ctx, uid, c.claims.Add, func(p *pass) loop.Result {
+	// If the claim has just become Bound, the rebinder may have to report on its earlier volumes.
+	rebindResult := c.rebinder.Conclude(ctx, uid)
+
+	return c.withPass(ctx, uid, c.claimQueue.Add, func(p *pass) loop.Result {
 		defer func() {
-			// A claim that waits for its turn at a data source must keep its place in line.
+			// The calls for one data source may be limited. Release the claim's share of that
+			// limit, unless the claim is still waiting and must keep its place in line.
 			if !p.awaitsTurn {
 				c.sourceLimiter.Release(uid, p.operation())
 			}
 		}()
 
 		next := c.sync(ctx, p)
-		// The queue of unsaved PersistentVolumes takes over; see retry_save.go.
-		if _, unsaved := p.state.(provisioning.Unsaved); unsaved {
+		// A PersistentVolume that couldn't be saved is retried in another queue; see retry_save.go.
+		if _, isUnsaved := p.state.(provisioning.Unsaved); isUnsaved {
 			c.saveOrder.add(p.claim)
-			c.unsaved.Add(uid)
+			c.saveQueue.Add(uid)
 			next = loop.Done()
 		}
 		if next == loop.Done() {
-			return concluded // This is Done too, unless the rebinder needs a retry.
+			return rebindResult // The rebinder may still need a retry.
 		}
 		return next
 	})
 }
 
-// sync chooses what to do from the provisioning state of the claim. An ordinary claim comes here
-// first without a state, to get its volume, and again in the state Saved, to be forgotten.
+// sync chooses what to do from the provisioning state of the claim. An ordinary claim is synced
+// twice. First it has no state, and gets its volume. Then it has the state Saved, and is forgotten.
 func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	if err := c.resumeIfRecovered(ctx, p); err != nil {
 		return loop.Requeue()
@@ -54,7 +57,8 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	if p.claim != nil {
 		ctx = withClaim(ctx, klog.KObj(p.claim))
 	}
-	if pause := c.givenBack.pause(p.cached); pause > 0 {
+	// Wait briefly if a node that was just removed from the claim is selected again.
+	if pause := c.removedNodes.pause(p.cachedClaim); pause > 0 {
 		return loop.RequeueAfter(pause)
 	}
 
@@ -71,11 +75,12 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 		// These states can't occur here, because they end before a worker releases the lock.
 	}
 
-	if p.cached == nil { // The claim is gone, or doesn't name this driver yet.
-		next := c.notNeeded(ctx, p)
+	if p.cachedClaim == nil { // The claim is gone, or doesn't name this driver yet.
+		next := c.dropState(ctx, p)
 		return cmp.Or(c.rebinder.SyncUnassigned(ctx, p.uid), next)
 	}
-	if marker, marked := c.formerMarkerOf(p.cached); marked && p.state == nil {
+	// A pre-release of this sidecar may have left its marker on the claim; see resume_marker.go.
+	if marker, marked := c.formerMarkerOf(p.cachedClaim); marked && p.state == nil {
 		return c.syncFormerMarker(ctx, p, marker)
 	}
 	return c.provisionIfNeeded(ctx, p)
@@ -83,30 +88,30 @@ func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 
 // provisionIfNeeded starts an attempt if the claim, which has no operation, needs a new volume now.
 func (c *Controller) provisionIfNeeded(ctx context.Context, p *pass) loop.Result {
-	class := c.cache.Class(volume.ClassName(p.cached))
-	if s, ok := p.state.(provisioning.Blocked); ok {
-		if blocked, next := c.pauses.StillBlocked(ctx, s, p.cached, class); blocked {
+	class := c.cache.Class(volume.ClassName(p.cachedClaim))
+	if state, ok := p.state.(provisioning.Blocked); ok { // The last request can't succeed without a change.
+		if blocked, next := c.pauses.StillBlocked(ctx, state, p.cachedClaim, class); blocked {
 			return next
 		}
 	}
 
-	claim, existingPV, err := c.reader.Current(ctx, p.cached)
+	claim, existingPV, err := c.reader.Current(ctx, p.cachedClaim)
 	switch {
 	case err != nil:
 		klog.FromContext(ctx).Error(err, "Cannot read whether the PVC still needs a volume, trying again")
 		return loop.Requeue()
 	case claim == nil:
-		return c.notNeeded(ctx, p)
+		return c.dropState(ctx, p)
 	}
 	p.claim = claim
 
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
-	// Unless the claim already has a PersistentVolume of its own, it may be rebound to the volume
-	// of an earlier claim with its name, even if it can't get a new volume.
+	// The claim may be rebound to the volume of an earlier claim with the same name, even if it can't
+	// get a new volume. Rebinding is skipped if a PersistentVolume is already reserved for the claim.
 	awaitsOwnPV := result.Need == provisioning.NoVolumeFailed && isReservedFor(existingPV, claim)
 	if !awaitsOwnPV {
-		next, provision := c.rebinder.Offer(ctx, claim, class)
-		if !provision {
+		next, mayProvision := c.rebinder.Offer(ctx, claim, class)
+		if !mayProvision {
 			return next
 		}
 	}
@@ -130,22 +135,22 @@ func isReservedFor(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeCl
 func (c *Controller) skip(ctx context.Context, p *pass, result provisioning.NeedResult) loop.Result {
 	switch result.Need {
 	case provisioning.MissingClass:
-		return c.missingClass(ctx, p)
+		return c.skipMissingClass(ctx, p)
 	case provisioning.NoVolumeFailed:
 		c.metrics.provisionFailed(p.claim)
-		c.ignored(p.claim, result.Ignored)
+		c.noteIgnored(p.claim, result.Ignored)
 	case provisioning.NoVolume, provisioning.NewVolume:
 		// NoVolume isn't counted, and the caller handles NewVolume.
 	}
 	klog.FromContext(ctx).V(4).Info("Not provisioning", "reason", result.Cause)
-	return c.notNeeded(ctx, p)
+	return c.dropState(ctx, p)
 }
 
-// missingClass counts a failed attempt for a claim whose StorageClass doesn't exist. It logs the
-// error only the first time.
-func (c *Controller) missingClass(ctx context.Context, p *pass) loop.Result {
+// skipMissingClass counts a failed attempt for a claim whose StorageClass doesn't exist.
+func (c *Controller) skipMissingClass(ctx context.Context, p *pass) loop.Result {
 	claim := p.claim
-	if s, ok := p.state.(provisioning.Skipped); !ok || s.Populator {
+	// Log the error only once. A claim that is Skipped, but not for a populator, was logged before.
+	if skipped, ok := p.state.(provisioning.Skipped); !ok || skipped.Populator {
 		klog.FromContext(ctx).Error(nil, "Cannot provision the PVC, its StorageClass does not exist",
 			"class", volume.ClassName(claim), "reason", provisioning.ReasonClassMissing)
 	}

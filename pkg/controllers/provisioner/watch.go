@@ -38,16 +38,17 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 	state := c.states.Get(now.UID)
 	c.forgetEventsIfServed(now, state)
 
-	_, marked := c.formerMarkerOf(now)
+	_, hasMarker := c.formerMarkerOf(now)
 	switch {
-	case marked, state != nil:
-		c.claims.Add(now.UID)
+	case hasMarker, state != nil:
+		// The claim has a provisioning state, or a marker from a pre-release (resume_marker.go).
+		c.claimQueue.Add(now.UID)
 	case now.Spec.VolumeName != "", !c.settings.Ours(now):
 		// The claim already has a volume, or doesn't name this driver as its provisioner.
 	case c.isOfOtherNode(now):
 		c.leaveToOtherNode(now)
 	default: // An ordinary claim starts here.
-		c.claims.Add(now.UID)
+		c.claimQueue.Add(now.UID)
 	}
 }
 
@@ -56,15 +57,16 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.rebinder.OnClaimDeleted(old)
 	c.forgetClaim(old.UID)
 	// An operation that continues without its claim starts with the shortest backoff.
-	c.claims.Forget(old.UID)
+	c.claimQueue.Forget(old.UID)
 
-	// An unfinished operation notices the deletion at its next retry, unless it waits for a node.
+	// Queue the claim if it has a state without an operation, so that a worker drops the state. An
+	// operation notices the deletion at its next retry, so it is queued only if it waits for a node.
 	state := c.states.Get(old.UID)
 	op, hasOperation := provisioning.OperationOf(state)
 	hasOnlyState := state != nil && !hasOperation
 	waitsForNode := !op.Progress.WaitingSince.IsZero()
 	if hasOnlyState || waitsForNode {
-		c.claims.Add(old.UID)
+		c.claimQueue.Add(old.UID)
 	}
 }
 
@@ -87,15 +89,16 @@ func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 
 	uid := pv.Spec.ClaimRef.UID
 	state := c.states.Get(uid)
-	_, isOpen := state.(provisioning.Uncertain)
+	_, isUncertain := state.(provisioning.Uncertain)
 	_, isSaved := state.(provisioning.Saved)
-	awaitsCache := isSaved && !isUnbound(c.informers.ClaimByUID(uid)) // See forgetSaved.
-	if isOpen || awaitsCache {
-		c.claims.Add(uid)
+	// A claim that is bound or gone keeps the state Saved until the cache has its PV; see forgetSaved.
+	awaitsCache := isSaved && !isUnbound(c.informers.ClaimByUID(uid))
+	if isUncertain || awaitsCache {
+		c.claimQueue.Add(uid)
 	}
 }
 
-// onPVDeleted queues the claim of pv if it wasn't bound yet, because it may get no other event.
+// onPVDeleted queues the claim of pv if it is still unbound, because the claim may get no event.
 func (c *Controller) onPVDeleted(pv *corev1.PersistentVolume) {
 	c.endForeignRecords(pv)
 	c.sharing.OnPVRemoved(pv)
@@ -104,7 +107,7 @@ func (c *Controller) onPVDeleted(pv *corev1.PersistentVolume) {
 	}
 
 	if claim := c.informers.ClaimByUID(pv.Spec.ClaimRef.UID); isUnbound(claim) && c.settings.Ours(claim) {
-		c.claims.Add(claim.UID)
+		c.claimQueue.Add(claim.UID)
 	}
 }
 
@@ -129,39 +132,39 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	}
 
 	waiting := c.states.Where(func(s provisioning.State) bool { return waitsForClass(s, now) })
-	// A claim that has failed with a final error has no state. It is queued only for a new class and
-	// not for an update, because a controller might change the annotations of the class constantly.
-	if isRecreated := old == nil || old.UID != now.UID; isRecreated {
+	// A claim that has failed with a final error has no state. Such a claim is queued only if the
+	// class is new, because a controller might update the annotations of a class constantly.
+	if isNewClass := old == nil || old.UID != now.UID; isNewClass {
 		hasState := func(claim types.UID) bool { return c.states.Get(claim) != nil }
 		waiting = append(waiting, slices.DeleteFunc(c.failing.claimsOf(now.Name), hasState)...)
 	}
 	for _, uid := range waiting {
-		c.claims.Add(uid)
+		c.claimQueue.Add(uid)
 	}
 }
 
-// waitsForClass reports whether a claim in state s should be retried now that the class has changed.
-func waitsForClass(s provisioning.State, class *storagev1.StorageClass) bool {
-	if volume.ClassName(provisioning.ClaimOf(s)) != class.Name {
+// waitsForClass reports whether a claim in this state should be retried after the class has changed.
+func waitsForClass(state provisioning.State, class *storagev1.StorageClass) bool {
+	if volume.ClassName(provisioning.ClaimOf(state)) != class.Name {
 		return false
 	}
-	if skipped, ok := s.(provisioning.Skipped); ok {
-		return !skipped.Populator
+	if skipped, ok := state.(provisioning.Skipped); ok {
+		return !skipped.Populator // Without a populator, the claim was skipped because its class was missing.
 	}
-	op, hasOperation := provisioning.OperationOf(s)
+	op, hasOperation := provisioning.OperationOf(state)
 	if !hasOperation {
-		_, blocked := s.(provisioning.Blocked)
+		_, blocked := state.(provisioning.Blocked)
 		return blocked
 	}
 
-	// The cache has a class before its handlers are called, so the event may be for the version
-	// that the plan already has.
+	// The cache is updated before the handlers run, so the plan may already have this class version.
 	if claimstate.SameClassVersion(op.Plan.Class, class) {
 		return false
 	}
 
-	// An orphaned operation, whose claim no longer needs the volume, needs its class only to name
-	// the Secret. It may also end if the class has changed.
+	// An operation is orphaned if its claim no longer needs the volume. It then uses its class only
+	// to name the Secret, so it is retried in just two cases: it was reported as stuck, or the
+	// class differs from the plan's, which may end the operation.
 	isOrphaned := !op.Progress.OrphanedSince.IsZero()
 	isStuck := !op.ReportedAt.IsZero()
 	return !isOrphaned || isStuck || op.Plan.ClassChanged(class)
