@@ -21,14 +21,14 @@ import (
 var ErrNotGranted = errors.New("an RBAC permission is missing")
 
 const (
-	// accessInterval is how often refused verbs are reviewed again, and how long a 403 is believed if
-	// its review fails.
+	// accessInterval is how often refused verbs are reviewed again. It is also how long a verb stays
+	// refused after a 403 that couldn't be confirmed, because the review failed.
 	accessInterval = time.Minute
 	// accessTimeout limits one SelfSubjectAccessReview, including the wait for the rate limiter.
 	accessTimeout = 5 * time.Second
-	// grantedFor is how long a review that allows a verb stays valid. A 403 during that time is
-	// attributed to an admission plugin, which refuses individual objects.
-	grantedFor = 2 * time.Second
+	// grantValidity is how long a review that allows a verb stays valid. A 403 during that time is
+	// assumed to come from an admission plugin, which refuses individual objects, and not from RBAC.
+	grantValidity = 2 * time.Second
 )
 
 // Access records which verbs on one resource RBAC refuses to this service account. It confirms a 403 with
@@ -39,14 +39,14 @@ type Access struct {
 	resource  schema.GroupResource
 	namespace string
 
-	// reviewing lets only one review run at a time.
-	reviewing sync.Mutex
+	// reviewMu lets only one review run at a time.
+	reviewMu sync.Mutex
 
 	mu sync.Mutex
 	// refused holds the latest refusal of each verb.
 	refused map[string]refusal
-	// granted holds the time of the last review that allowed each verb.
-	granted map[string]time.Time
+	// grantedAt holds the time of the last review that allowed each verb.
+	grantedAt map[string]time.Time
 }
 
 // refusal is the reason not to use a verb.
@@ -54,7 +54,7 @@ type refusal struct {
 	cause error
 	// denied means that a review has confirmed the refusal. It is valid until another review allows the verb.
 	denied bool
-	// until is the end of a refusal that no review has confirmed.
+	// until is when the refusal expires, if no review has confirmed it.
 	until time.Time
 }
 
@@ -66,14 +66,14 @@ func NewAccess(client kubernetes.Interface, resource schema.GroupResource, names
 		resource:  resource,
 		namespace: namespace,
 		refused:   map[string]refusal{},
-		granted:   map[string]time.Time{},
+		grantedAt: map[string]time.Time{},
 	}
 }
 
 // Ask reviews whether the verbs are granted. A review that fails changes nothing.
 func (a *Access) Ask(ctx context.Context, verbs ...string) {
-	a.reviewing.Lock()
-	defer a.reviewing.Unlock()
+	a.reviewMu.Lock()
+	defer a.reviewMu.Unlock()
 	for _, verb := range verbs {
 		a.review(ctx, verb, nil)
 	}
@@ -87,16 +87,16 @@ func (a *Access) AskAgain(ctx context.Context) {
 	a.Ask(ctx, verbs...)
 }
 
-// Observe takes note of the result of a request that used the verb. After a 403, it reviews whether
-// the verb is granted. It returns Refusal(verb).
+// Observe records the result of a request that used the verb. After a 403, Observe sends a review to
+// find out whether the verb is granted. It returns Refusal(verb).
 func (a *Access) Observe(ctx context.Context, verb string, err error) error {
 	if !apierrors.IsForbidden(err) {
 		return a.Refusal(verb)
 	}
 
-	a.reviewing.Lock()
-	defer a.reviewing.Unlock()
-	if refused := a.Refusal(verb); refused != nil || a.justGranted(verb) {
+	a.reviewMu.Lock()
+	defer a.reviewMu.Unlock()
+	if refused := a.Refusal(verb); refused != nil || a.wasJustGranted(verb) {
 		return refused // The verb has already been reviewed for another request.
 	}
 	a.review(ctx, verb, err)
@@ -120,11 +120,11 @@ func (a *Access) Do(ctx context.Context, verb string, request func() error) erro
 func (a *Access) Refusal(verb string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	r, ok := a.refused[verb]
-	if !ok || (!r.denied && !time.Now().Before(r.until)) {
-		return nil
+	known, ok := a.refused[verb]
+	if !ok || (!known.denied && !time.Now().Before(known.until)) {
+		return nil // There is no refusal, or only an unconfirmed one that has expired.
 	}
-	return fmt.Errorf("%w, add the rule %s: %w", ErrNotGranted, a.rule(verb), r.cause)
+	return fmt.Errorf("%w, add the rule %s: %w", ErrNotGranted, a.rule(verb), known.cause)
 }
 
 // Denied reports whether a review has confirmed that the verb is not granted.
@@ -134,11 +134,11 @@ func (a *Access) Denied(verb string) bool {
 	return a.refused[verb].denied
 }
 
-func (a *Access) justGranted(verb string) bool {
+func (a *Access) wasJustGranted(verb string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	at, ok := a.granted[verb]
-	return ok && time.Since(at) < grantedFor
+	at, ok := a.grantedAt[verb]
+	return ok && time.Since(at) < grantValidity
 }
 
 // rule returns the missing rule of the ClusterRole or Role, as in a manifest.
@@ -150,9 +150,9 @@ func (a *Access) rule(verb string) string {
 	return rule
 }
 
-// review creates a SelfSubjectAccessReview for one verb, and records the answer. If a 403 has
-// prompted the review, forbidden is that error. The caller must hold a.reviewing.
-func (a *Access) review(ctx context.Context, verb string, forbidden error) {
+// review creates a SelfSubjectAccessReview for one verb, and records the answer. forbiddenErr is the
+// 403 that has prompted the review, or nil. The caller must hold a.reviewMu.
+func (a *Access) review(ctx context.Context, verb string, forbiddenErr error) {
 	reviewCtx, cancel := context.WithTimeout(ctx, accessTimeout)
 	defer cancel()
 	answer, err := a.client.AuthorizationV1().SelfSubjectAccessReviews().Create(reviewCtx,
@@ -173,20 +173,21 @@ func (a *Access) review(ctx context.Context, verb string, forbidden error) {
 	switch {
 	case err == nil && answer.Status.Allowed:
 		delete(a.refused, verb)
-		a.granted[verb] = time.Now()
+		a.grantedAt[verb] = time.Now()
 	case err == nil:
-		cause := forbidden
+		// RBAC denies the verb. A real 403, new or earlier, is preferred as the cause.
+		cause := forbiddenErr
 		if cause == nil {
 			cause = fmt.Errorf("the service account cannot %s resource %q in API group %q",
 				verb, a.resource.Resource, a.resource.Group)
 		}
-		if known, ok := a.refused[verb]; ok && forbidden == nil {
+		if known, ok := a.refused[verb]; ok && forbiddenErr == nil {
 			cause = known.cause
 		}
 		a.refused[verb] = refusal{cause: cause, denied: true}
-	case forbidden != nil && !a.refused[verb].denied:
-		// The review has failed, so the 403 is believed, but only for a while.
-		a.refused[verb] = refusal{cause: forbidden, until: time.Now().Add(accessInterval)}
+	case forbiddenErr != nil && !a.refused[verb].denied:
+		// The review has failed, so the 403 is unconfirmed, and counts only for a while.
+		a.refused[verb] = refusal{cause: forbiddenErr, until: time.Now().Add(accessInterval)}
 		fallthrough
 	default:
 		klog.FromContext(ctx).V(2).Info("Cannot review access", "verb", verb, "resource", a.resource.String(), "err", err)

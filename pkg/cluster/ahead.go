@@ -14,28 +14,30 @@ import (
 )
 
 const (
-	// behindLimit is how long a cache's resource version may be ahead of the API server's. After
-	// that, etcd has probably been restored from a backup. The revision of kine (k3s's substitute
-	// for etcd) can also step back behind a load balancer, but only for a second.
-	behindLimit = 10 * time.Second
-	// gatePoll is how often a closed Gate looks at the caches.
-	gatePoll = 50 * time.Millisecond
+	// maxTimeAhead is how long a cache's resource version may be higher than the API server's. After
+	// that time, etcd has probably been restored from a backup. The revision of kine (k3s's
+	// substitute for etcd) can also step back behind a load balancer, but only for a second.
+	maxTimeAhead = 10 * time.Second
+	// gatePollInterval is how often Gate checks the caches while it blocks.
+	gatePollInterval = 50 * time.Millisecond
 )
 
-// unusedName stands for an object and a namespace that don't need to exist.
+// unusedName is the object name and namespace in versionQuery's request. Neither needs to exist.
 const unusedName = "csi-provisioner-version-check"
 
-// versionQuery asks for the current resource version. Because it has no version itself, it is a
-// consistent read. The name lets etcd look up one key, whereas a limit alone makes it count them all.
+// versionQuery is a list request whose only purpose is to get the current resource version. It sets
+// no version, so it is a consistent read. Selecting a name lets etcd look up a single key, whereas a
+// limit alone would make etcd count all keys.
 var versionQuery = metav1.ListOptions{FieldSelector: "metadata.name=" + unusedName, Limit: 1}
 
-// currentVersion returns the API server's current resource version. seen is one that the cache had
-// before the call. Versions only grow, so if seen is higher, the cache is ahead, and currentVersion
-// waits for the API server. After behindLimit, it calls onAhead and returns an error.
-func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error) {
-	var behindSince time.Time
+// currentVersion returns the API server's current resource version. cached is a version that the
+// cache had before the call. Versions only grow, so if cached is higher, the cache is ahead of the
+// API server. currentVersion then marks the cache as distrusted, and waits for the API server to
+// reach cached. After maxTimeAhead, it calls onAhead and returns an error.
+func (c *Cache) currentVersion(ctx context.Context, cached string) (string, error) {
+	var aheadSince time.Time
 	for {
-		asked := time.Now()
+		askedAt := time.Now()
 		list, err := c.listByName(ctx, versionQuery)
 		if err != nil {
 			return "", err
@@ -46,19 +48,19 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 		}
 
 		current := accessor.GetResourceVersion()
-		if order, err := resourceversion.CompareResourceVersion(seen, current); err != nil || order <= 0 {
+		if order, err := resourceversion.CompareResourceVersion(cached, current); err != nil || order <= 0 {
 			return current, nil //nolint:nilerr // Versions that can't be compared prove nothing.
 		}
 
 		c.distrust()
-		if behindSince.IsZero() {
-			behindSince = time.Now()
+		if aheadSince.IsZero() {
+			aheadSince = time.Now()
 			klog.FromContext(ctx).Info("The API server is behind a cache; pausing work until it catches up",
-				"resource", c.name, "cached", seen, "server", current, "timeout", behindLimit)
+				"resource", c.name, "cached", cached, "server", current, "timeout", maxTimeAhead)
 		}
-		if asked.Sub(behindSince) >= behindLimit {
+		if askedAt.Sub(aheadSince) >= maxTimeAhead {
 			err := fmt.Errorf("the cache of %s is ahead of the API server (resource version %s, the server has %s): etcd was probably restored from a backup, "+
-				"and the process must restart", c.name, seen, current)
+				"and the process must restart", c.name, cached, current)
 			c.onAhead(err)
 			return "", err
 		}
@@ -70,17 +72,19 @@ func (c *Cache) currentVersion(ctx context.Context, seen string) (string, error)
 	}
 }
 
-// distrust makes the cache list again. That is needed even if the API server reaches the cache's
-// version later, because a restored etcd reuses those versions for different changes.
+// distrust stops the cache's watch, and makes the cache list again. A new list is needed even if the
+// API server reaches the cache's version later, because a restored etcd reuses versions for
+// different changes.
 func (c *Cache) distrust() {
 	c.catchUp.noteAhead()
 	c.distrusted.Store(true)
-	if running := c.watcher.Load(); running != nil {
-		(*running).Stop()
+	if w := c.latestWatch.Load(); w != nil {
+		(*w).Stop()
 	}
 }
 
-// checkNotAhead returns an error unless the API server has reached the version of a list or watch.
+// checkNotAhead returns an error unless the API server has reached the version from which a list or
+// watch is about to start. Like currentVersion, it may wait, and may mark the cache as distrusted.
 func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
 	if c.onAhead == nil || version == "" || version == anyVersion {
 		return nil
@@ -92,19 +96,20 @@ func (c *Cache) checkNotAhead(ctx context.Context, version string) error {
 // Gate blocks while a cache that was ahead of the API server has not listed again. It returns an
 // error only if ctx ends first. Use it as loop.Config.Gate to pause a controller's workers.
 func (i *Informers) Gate(ctx context.Context) error {
-	if i.trusted() {
+	if i.allTrusted() {
 		return nil
 	}
-	return wait.PollUntilContextCancel(ctx, gatePoll, false, func(context.Context) (bool, error) {
-		return i.trusted(), nil
+	return wait.PollUntilContextCancel(ctx, gatePollInterval, false, func(context.Context) (bool, error) {
+		return i.allTrusted(), nil
 	})
 }
 
-func (i *Informers) trusted() bool {
-	return !slices.ContainsFunc(i.builtIn(), func(c *Cache) bool { return c.distrusted.Load() && !c.forbidden() })
+// allTrusted reports whether no cache is distrusted, apart from one that is ignored anyway.
+func (i *Informers) allTrusted() bool {
+	return !slices.ContainsFunc(i.builtInCaches(), func(c *Cache) bool { return c.distrusted.Load() && !c.isIgnored() })
 }
 
-// reportAhead passes err to Supervise, unless an earlier error is still waiting there.
+// reportAhead passes err to Supervise. It drops err if Supervise has yet to receive an earlier error.
 func (i *Informers) reportAhead(err error) {
 	select {
 	case i.ahead <- err:

@@ -15,24 +15,27 @@ const (
 	// bookmarkWatchSeconds is the timeout of a watch whose purpose is to get a bookmark. The API
 	// server sends one about two seconds before a watch times out, and otherwise once a minute.
 	bookmarkWatchSeconds int64 = 3
-	// bookmarkWatchLimit ends that watch if the API server doesn't.
+	// bookmarkWatchLimit ends the watch for a bookmark if the API server doesn't end it.
 	bookmarkWatchLimit = 10 * time.Second
-	// ownBookmarkLimit is the time within which a cache gets a bookmark, unless its watch is stuck.
-	ownBookmarkLimit = 2 * time.Minute
+	// regularBookmarkLimit is the time within which a cache's own watch gets a bookmark, unless that
+	// watch is stuck.
+	regularBookmarkLimit = 2 * time.Minute
 )
 
-// catchUpByBookmark helps a new leader find out sooner that a cache has its predecessor's writes.
-// target is the resource version that the API server had at Informers.CatchUp. Writes to any
-// resource raise it, so a complete cache may not reach it until its watch gets a bookmark. A second
-// watch therefore finds the last change to the cache's resource, and having that change is enough.
+// catchUpByBookmark helps a new leader find out sooner that a cache has all writes of the previous
+// leader. target is the resource version that the API server had when Informers.CatchUp was called.
+//
+// Writes to any resource raise the API server's version. A cache can therefore have every change
+// to its own resource, and still stay below target until its watch gets a bookmark. So a second
+// watch finds the last change to this resource, and a cache that has that change has caught up.
 func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 	// A watch without a specific version would start from the present, and so hide deletions.
-	stored := c.GetIndexer().LastStoreSyncResourceVersion()
-	if stored == "" || stored == anyVersion || isAtLeast(stored, target) {
+	cached := c.GetIndexer().LastStoreSyncResourceVersion()
+	if cached == "" || cached == anyVersion || isAtLeast(cached, target) {
 		return
 	}
 
-	lastChange, err := c.lastChangeBetween(ctx, stored, target)
+	lastChange, err := c.lastChangeBetween(ctx, cached, target)
 	if err == nil && lastChange != target {
 		err = c.trustUntilNextChange(ctx, target, lastChange)
 	}
@@ -40,10 +43,11 @@ func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 		"resource", c.name, "lastChange", lastChange, "err", err)
 }
 
-// trustUntilNextChange lets lastChange stand in for the target for as long as it is the last one. The
-// next change takes a working cache past the target, but a cache whose watch is stuck would miss it.
+// trustUntilNextChange lets a cache that has reached lastChange count as caught up, and blocks until
+// the resource changes again. The next change takes a working cache past target. A cache whose watch
+// is stuck would miss that change, so lastChange must not count any longer.
 func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange string) error {
-	ctx, cancel := context.WithTimeout(ctx, ownBookmarkLimit)
+	ctx, cancel := context.WithTimeout(ctx, regularBookmarkLimit)
 	defer cancel()
 	w, err := c.watch(ctx, metav1.ListOptions{ResourceVersion: target})
 	if err != nil {
@@ -57,8 +61,8 @@ func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange str
 	return err
 }
 
-// lastChangeBetween returns the version at which a cache that starts at from has all changes up to
-// target. Its watch bypasses the cache's filter, which would turn some changes into bookmarks.
+// lastChangeBetween returns the version that a cache at version from must reach to have all changes
+// up to target. The watch bypasses the cache's filter, which would turn some changes into bookmarks.
 func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bookmarkWatchLimit)
 	defer cancel()
@@ -80,11 +84,11 @@ func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (str
 			return "", err
 		case eventType != watch.Bookmark:
 			lastChange = version
-		case isAtLeast(version, target):
+		case isAtLeast(version, target): // This bookmark proves that no other change precedes target.
 			return lastChange, nil
 		}
 	}
-	return target, nil // The same change takes the cache to the target.
+	return target, nil // A change has reached target, so the cache gets there without a bookmark.
 }
 
 // nextEvent returns the type and the resource version of the next change or bookmark.

@@ -132,7 +132,7 @@ func TestStuckCacheIsTrustedOnlyWhileNothingChanges(t *testing.T) {
 	for name, happen := range map[string]func(*newLeader){
 		"a change":               func(l *newLeader) { l.laterChanges.Add(atVersion(21)) },
 		"changes can't be seen":  func(l *newLeader) { l.laterChanges.Stop() },
-		"no bookmark of its own": func(*newLeader) { time.Sleep(ownBookmarkLimit) },
+		"no bookmark of its own": func(*newLeader) { time.Sleep(regularBookmarkLimit) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

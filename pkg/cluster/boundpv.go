@@ -23,14 +23,15 @@ type boundPV struct {
 	claimUID        string
 	claimNamespace  unique.Handle[string]
 	created         metav1.Time
-	// bound is the status.lastPhaseTransitionTime of the PersistentVolume.
-	bound metav1.Time
+	// boundAt is the status.lastPhaseTransitionTime of the PersistentVolume.
+	boundAt metav1.Time
 
-	// path is the volume's directory on a file server, if any. It saves the index from decoding template.
+	// path is the volume's directory on a file server, if any. It is kept separately so that the
+	// index of paths doesn't have to decode the template.
 	path string
 
-	// template is the rest of the PersistentVolume, in protobuf. Equal templates are stored once,
-	// however many different ones there are. Even one that isn't shared is smaller than its structs.
+	// template is the rest of the PersistentVolume, encoded in protobuf. Equal templates are stored
+	// only once. Even a template that isn't shared is smaller than the decoded structs.
 	template unique.Handle[string]
 }
 
@@ -45,7 +46,7 @@ func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
 func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
 	path := directory.OfPV(pv).Path
 	claim := take(&pv.Spec.ClaimRef)
-	b := &boundPV{
+	compact := &boundPV{
 		name:            take(&pv.Name),
 		uid:             string(take(&pv.UID)),
 		resourceVersion: take(&pv.ResourceVersion),
@@ -57,15 +58,15 @@ func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
 		created:         take(&pv.CreationTimestamp),
 	}
 	if !pv.Status.LastPhaseTransitionTime.IsZero() {
-		b.bound = *take(&pv.Status.LastPhaseTransitionTime)
+		compact.boundAt = *take(&pv.Status.LastPhaseTransitionTime)
 	}
 
 	rest, err := pv.Marshal()
 	if err != nil {
-		return nil, fmt.Errorf("encode PersistentVolume %q for the cache: %w", b.name, err)
+		return nil, fmt.Errorf("encode PersistentVolume %q for the cache: %w", compact.name, err)
 	}
-	b.template = unique.Make(string(rest))
-	return b, nil
+	compact.template = unique.Make(string(rest))
+	return compact, nil
 }
 
 // take returns the value of a field, and clears the field.
@@ -79,7 +80,8 @@ func (b *boundPV) GetObjectMeta() metav1.Object {
 	return &metav1.ObjectMeta{Name: b.name, UID: types.UID(b.uid), ResourceVersion: b.resourceVersion}
 }
 
-// pv returns b as a PersistentVolume. Its maps, slices and node affinity are shared.
+// pv converts b back to a PersistentVolume, which shares its maps, slices and node affinity with
+// other volumes.
 func (b *boundPV) pv() *corev1.PersistentVolume {
 	pv := *decodedTemplates.get(b.template, b.decodeTemplate)
 	pv.Name = b.name
@@ -88,10 +90,10 @@ func (b *boundPV) pv() *corev1.PersistentVolume {
 	pv.CreationTimestamp = b.created
 
 	pv.Spec.ClaimRef = claimRef(b.claimNamespace.Value(), b.claimName, b.claimUID)
-	pv.Spec.CSI = new(*pv.Spec.CSI)
+	pv.Spec.CSI = new(*pv.Spec.CSI) // Copy the struct, because the decoded template is shared.
 	pv.Spec.CSI.VolumeHandle = b.handle
-	if !b.bound.IsZero() {
-		pv.Status.LastPhaseTransitionTime = new(b.bound)
+	if !b.boundAt.IsZero() {
+		pv.Status.LastPhaseTransitionTime = new(b.boundAt)
 	}
 	return &pv
 }
@@ -104,10 +106,10 @@ func (b *boundPV) decodeTemplate() *corev1.PersistentVolume {
 	return &pv
 }
 
-// decodedTemplateBytes is about what the structs and maps of a decoded template take.
+// decodedTemplateBytes is the approximate size of the structs and maps of a decoded template.
 const decodedTemplateBytes = 2 << 10
 
-// decodedTemplates keeps a few hundred recent templates, so that reading many similar volumes
-// decodes theirs only once. Like the templates themselves, it belongs to the whole process.
+// decodedTemplates keeps a few hundred recent templates in decoded form, so that reading many
+// similar volumes decodes their template only once. Like the templates, it is global to the process.
 var decodedTemplates = newInterner[unique.Handle[string], *corev1.PersistentVolume](
 	func(template unique.Handle[string]) int { return len(template.Value()) + decodedTemplateBytes })

@@ -43,8 +43,8 @@ type CacheConfig struct {
 	Indexers cache.Indexers
 	// Resync is the resync period. By default, the cache doesn't resync.
 	Resync time.Duration
-	// FromWatchCache replaces consistent lists with lists from the API server's watch cache, which spares
-	// etcd when every node runs this cache. Such a list has no pages, and the first may be stale.
+	// FromWatchCache replaces consistent lists with lists from the API server's watch cache, which
+	// spares etcd when every node runs this cache. The lists have no pages, and the first may be stale.
 	FromWatchCache bool
 }
 
@@ -55,10 +55,11 @@ type Cache struct {
 	list  func(context.Context, metav1.ListOptions) (runtime.Object, error)
 	watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
 	trim  cache.TransformFunc
-	// listByName is list for a request that selects one name. For a namespaced resource it is limited
-	// to one namespace, because only then does the name stand for a single key in etcd.
+	// listByName replaces list for a request that selects one name. For a namespaced resource, it
+	// lists a single namespace, because only then does the name stand for a single key in etcd.
 	listByName func(context.Context, metav1.ListOptions) (runtime.Object, error)
-	// optional means that the permission to read the resource may be missing; see forbidden.
+
+	// optional means that the permission to read the resource may be missing; see isIgnored.
 	optional bool
 	// required means that no controller starts before the cache has synced. A cache that only one
 	// feature needs is neither required nor optional.
@@ -68,18 +69,20 @@ type Cache struct {
 	onAhead func(error)
 
 	fromWatchCache bool
-	// startsFromWatchCache is fromWatchCache for the first list only.
+	// startsFromWatchCache means that only the first list comes from the API server's watch cache.
 	startsFromWatchCache bool
-	// reader, if set, trims a list as it arrives. It is for resources that grow with the volumes.
+	// reader, if set, trims the objects of a list as they arrive. It is used for the resources whose
+	// number of objects grows with the number of volumes.
 	reader *listReader
 
-	// startsWithPlainList is true until tryPlainList has tried an ordinary LIST in place of a
-	// streaming one. Only the reflector uses this field and the next, one call at a time.
+	// startsWithPlainList means that the cache has yet to try a plain list (an ordinary LIST
+	// request) in place of a streaming list. This field and firstList need no lock, because only
+	// client-go's reflector uses them, one call at a time.
 	startsWithPlainList bool
 	// firstList holds the result of tryPlainList until listAll takes it.
 	firstList runtime.Object
-	// consistentUnless, if not nil, makes the list of tryPlainList a consistent one, and cancels that
-	// list when it is closed.
+	// consistentUnless, if not nil, makes tryPlainList ask for a consistent list. Closing the
+	// channel cancels that request.
 	consistentUnless <-chan struct{}
 	// cannotStream is closed by noteCannotStream when the reflector first falls back to a plain list.
 	cannotStream     <-chan struct{}
@@ -88,26 +91,27 @@ type Cache struct {
 	// filter is set if the cache stores only the objects that one node needs.
 	filter *filter
 
-	// reusesEntries enables Cache.reuse. It needs a transform that never writes to its own result.
+	// reusesEntries keeps the cached entry of an object that arrives unchanged; see Cache.reuse. It
+	// requires that trim doesn't write to an object that it has already trimmed.
 	reusesEntries bool
 
 	catchUp catchUp
-	// listedAny means that a list with resourceVersion "0", which may be stale, has filled the cache.
-	listedAny atomic.Bool
+	// listedAnyVersion means that a possibly stale list (resourceVersion "0") has filled the cache.
+	listedAnyVersion atomic.Bool
 	// distrusted means that the cache was ahead of the API server, and has not listed since.
 	distrusted atomic.Bool
-	// watcher is the most recent watch.
-	watcher atomic.Pointer[watch.Interface]
+	// latestWatch is kept so that distrust can stop it.
+	latestWatch atomic.Pointer[watch.Interface]
 	// justListed means that the next watch continues from a list.
 	justListed atomic.Bool
-	// running is the context of RunWithContext, whose logger reports panics. It is stored because
+	// runCtx is the context of RunWithContext, whose logger reports panics. It is stored because
 	// informers pass no context to their callbacks.
-	running atomic.Pointer[context.Context]
+	runCtx atomic.Pointer[context.Context]
 
 	mu      sync.Mutex
 	lastErr error
-	// logged is when a failure of the watch was last logged.
-	logged time.Time
+	// loggedAt is when a failure of the watch was last logged.
+	loggedAt time.Time
 	// forbiddenSince is the time of the first 403 since the last successful request, or zero.
 	forbiddenSince time.Time
 }
@@ -122,7 +126,7 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	}
 
 	c := &Cache{name: cfg.Name, list: cfg.List, listByName: cfg.List, watch: cfg.Watch, fromWatchCache: cfg.FromWatchCache}
-	c.running.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
+	c.runCtx.Store(new(context.Background())) //nolint:forbidigo // The cache does not run yet.
 	c.trim = c.guardTrim(cfg.Trim)
 	cannotStream := make(chan struct{})
 	c.cannotStream = cannotStream
@@ -156,9 +160,10 @@ func newTypedCache[L runtime.Object](client interface {
 	return NewCache(cfg)
 }
 
-// RunWithContext watches until ctx ends, and returns soon after. See loop.RunUntil for what may linger.
+// RunWithContext watches until ctx ends, and returns soon after, even if client-go's reflector is
+// still sleeping in its backoff.
 func (c *Cache) RunWithContext(ctx context.Context) {
-	c.running.Store(&ctx)
+	c.runCtx.Store(&ctx)
 	loop.RunUntil(ctx, c.SharedIndexInformer.RunWithContext)
 }
 
@@ -178,14 +183,15 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 	now := time.Now()
 	forbidden := apierrors.IsForbidden(err)
 	tolerated := forbidden && c.optional
+
 	c.mu.Lock()
 	c.lastErr = err
-	repeated := now.Sub(c.logged) < watchErrorInterval
+	isRepeat := now.Sub(c.loggedAt) < watchErrorInterval
 	if tolerated {
-		repeated = !c.forbiddenSince.IsZero()
+		isRepeat = !c.forbiddenSince.IsZero() // Only the first 403 is logged by default.
 	}
-	if !repeated {
-		c.logged = now
+	if !isRepeat {
+		c.loggedAt = now
 	}
 	if forbidden && c.forbiddenSince.IsZero() {
 		c.forbiddenSince = now
@@ -193,7 +199,7 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 	c.mu.Unlock()
 
 	switch logger := klog.FromContext(ctx); {
-	case repeated:
+	case isRepeat:
 		logger.V(4).Info("Watch failed", "resource", c.name, "reason", err.Error())
 	case tolerated:
 		logger.Info("Working without an optional resource", "resource", c.name, "advice", advice(c.name, err))
@@ -202,25 +208,24 @@ func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) 
 	}
 }
 
-// granted notes that the API server has accepted a request.
-func (c *Cache) granted() {
+// noteGranted records that the API server has accepted a request.
+func (c *Cache) noteGranted() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.forbiddenSince = time.Time{}
 }
 
-// forbidden reports whether the cache is optional and must be ignored, because RBAC doesn't allow
-// reading its resource. A cache that has synced still counts for a minute after the first 403,
+// isIgnored reports whether the cache is optional and must be ignored, because RBAC doesn't allow
+// reading its resource. A cache that has synced is still used for a minute after the first 403,
 // because an API server that is starting responds with 403 too.
-func (c *Cache) forbidden() bool {
+func (c *Cache) isIgnored() bool {
 	c.mu.Lock()
 	since := c.forbiddenSince
 	c.mu.Unlock()
 	return c.optional && !since.IsZero() && (!c.HasSynced() || time.Since(since) > accessInterval)
 }
 
-// tried reports whether the cache is in sync or could not be read.
-func (c *Cache) tried() bool { return c.HasSynced() || c.LastError() != nil }
+func (c *Cache) hasSyncedOrFailed() bool { return c.HasSynced() || c.LastError() != nil }
 
 // LastError returns the last error of the watch, if any. A later success doesn't reset it.
 func (c *Cache) LastError() error {
@@ -244,15 +249,15 @@ func advice(resource string, err error) string {
 	return "check that the API server can be reached"
 }
 
-// guard calls f and recovers from a panic. It must not allocate, because each watch event passes
-// through it about ten times.
-func (c *Cache) guard(f func()) { loop.GuardFunc(*c.running.Load(), c.name, f) }
+// callGuarded calls f and recovers from a panic. It must not allocate, because each watch event
+// passes through it about ten times.
+func (c *Cache) callGuarded(f func()) { loop.GuardFunc(*c.runCtx.Load(), c.name, f) }
 
 // guardTrim recovers from panics in trim. The object is then stored as trim has left it.
 func (c *Cache) guardTrim(trim cache.TransformFunc) cache.TransformFunc {
 	return func(obj any) (trimmed any, err error) {
 		trimmed = obj
-		c.guard(func() { trimmed, err = trim(obj) })
+		c.callGuarded(func() { trimmed, err = trim(obj) })
 		return trimmed, err
 	}
 }
@@ -262,7 +267,7 @@ func (c *Cache) guardIndexers(indexers cache.Indexers) cache.Indexers {
 	guarded := cache.Indexers{}
 	for name, index := range indexers {
 		guarded[name] = func(obj any) (keys []string, err error) {
-			c.guard(func() { keys, err = index(obj) })
+			c.callGuarded(func() { keys, err = index(obj) })
 			return keys, err
 		}
 	}
@@ -285,13 +290,13 @@ var _ cache.ResourceEventHandler = (*eventHandler)(nil)
 
 // OnAdd calls the handler.
 func (h *eventHandler) OnAdd(obj any, isInInitialList bool) {
-	h.cache.guard(func() { h.next.OnAdd(obj, isInInitialList) })
+	h.cache.callGuarded(func() { h.next.OnAdd(obj, isInInitialList) })
 }
 
 // OnUpdate calls OnUpdate of the handler, or OnDelete and OnAdd if the object was recreated.
 func (h *eventHandler) OnUpdate(before, after any) {
 	if before == after || identity(before) == identity(after) {
-		h.cache.guard(func() { h.next.OnUpdate(before, after) })
+		h.cache.callGuarded(func() { h.next.OnUpdate(before, after) })
 		return
 	}
 	h.OnDelete(before)
@@ -303,7 +308,7 @@ func (h *eventHandler) OnDelete(obj any) {
 	if identity(obj) == evictedUID {
 		return
 	}
-	h.cache.guard(func() { h.next.OnDelete(obj) })
+	h.cache.callGuarded(func() { h.next.OnDelete(obj) })
 }
 
 // identity returns the UID of an object, or "" if it has none.

@@ -115,7 +115,7 @@ func TestRecreatedObject(t *testing.T) {
 }
 
 func onClaim(c *Cache, seen *[]string) error {
-	_, err := register(c, asClaim, irrelevant, tell(seen, nil, func(a, b *corev1.PersistentVolumeClaim) bool { return a == b }))
+	_, err := register(c, asClaim, isIrrelevantClaim, tell(seen, nil, func(a, b *corev1.PersistentVolumeClaim) bool { return a == b }))
 	return err
 }
 

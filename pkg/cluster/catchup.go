@@ -13,7 +13,7 @@ import (
 )
 
 // Resource names a cache for CaughtUp, which tells a new leader whether that cache has all the
-// writes of the previous one. HasSynced doesn't prove that.
+// writes of the previous leader. HasSynced doesn't prove that, because a synced cache can be stale.
 type Resource int
 
 // These are the resources that Informers.CaughtUp accepts.
@@ -35,33 +35,36 @@ const catchUpRetry = time.Second
 func (i *Informers) CatchUp(ctx context.Context) {
 	var reading sync.WaitGroup
 	for _, c := range []*Cache{i.claims, i.pvs, i.attachments} {
-		if c != nil && i.mayBeOld(c) {
-			reading.Go(func() { c.readVersion(ctx) })
+		if c != nil && i.mayBeStale(c) {
+			reading.Go(func() { c.readTarget(ctx) })
 		}
 	}
 	reading.Wait()
 }
 
-// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the API server's watch
-// cache. It is for a process that may be a standby, whose caches must catch up in any case. A consistent
-// list would prove nothing there, and takes many round trips to a slow etcd. Call it before Run.
+// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the API server's
+// watch cache. It is for a process that uses leader election, whose caches must catch up after the
+// election in any case. A consistent list would prove nothing in that process, and takes many round
+// trips to a slow etcd. Call it before Run.
 func (i *Informers) StartFromWatchCache() {
 	i.claims.startsFromWatchCache = true
 	i.pvs.startsFromWatchCache = true
 
-	// Only the cache shows a claim that asks for a released volume by name, so a stale list could let
-	// that volume be deleted. An API server with streaming lists serves a consistent list of claims
-	// from its cache too, and the cache of classes is the quickest to find out whether it has them.
+	// Claims are an exception. The sidecar learns only from its cache that a claim asks for a
+	// released volume by name, so a stale list could let that volume be deleted. An API server that
+	// supports streaming lists serves consistent lists from its cache too. So claims get a
+	// consistent list, unless the cache of classes, which is the quickest to find out, can't stream.
 	i.claims.consistentUnless = i.classes.cannotStream
 }
 
-// mayBeOld reports whether a synced cache may lack changes from before this process began to work.
-func (i *Informers) mayBeOld(c *Cache) bool { return !i.noStandby || c.listedAny.Load() }
+// mayBeStale reports whether a synced cache may lack changes from before this process began to work.
+// That is possible with leader election, or after a list from the API server's watch cache.
+func (i *Informers) mayBeStale(c *Cache) bool { return !i.noStandby || c.listedAnyVersion.Load() }
 
-// readVersion is CatchUp for one cache.
-func (c *Cache) readVersion(ctx context.Context) {
+// readTarget reads the resource version that the cache must reach, and retries until ctx ends.
+func (c *Cache) readTarget(ctx context.Context) {
 	_ = wait.PollUntilContextCancel(ctx, catchUpRetry, true, func(ctx context.Context) (bool, error) {
-		if c.forbidden() {
+		if c.isIgnored() {
 			c.catchUp.skip() // If the permission is granted later, a new list fills the cache.
 			return true, nil
 		}
@@ -73,6 +76,7 @@ func (c *Cache) readVersion(ctx context.Context) {
 				"resource", c.name, "err", err)
 			return false, nil
 		}
+
 		c.catchUp.setTarget(version)
 		go loop.GuardFunc(ctx, c.name, func() { c.catchUpByBookmark(ctx, version) })
 		return true, nil
@@ -86,45 +90,44 @@ func (c *Cache) readVersion(ctx context.Context) {
 func (i *Informers) CaughtUp(resource Resource) bool {
 	c := map[Resource]*Cache{Claims: i.claims, PVs: i.pvs, Attachments: i.attachments}[resource]
 	switch {
-	case c == nil, c.forbidden():
+	case c == nil, c.isIgnored(): // The resource isn't watched, or may not be read.
 		return true
 	case !c.HasSynced(), c.distrusted.Load():
 		return false
 	}
-	return !i.mayBeOld(c) || c.catchUp.reached(c.GetIndexer().LastStoreSyncResourceVersion)
+	return !i.mayBeStale(c) || c.catchUp.reached(c.GetIndexer().LastStoreSyncResourceVersion)
 }
 
 // catchUp compares the resource version of a cache with a target, which is the version that the API
-// server had when this process became the leader. Until the cache reaches it, its content may be
-// arbitrarily old, because the watch of a standby may have been interrupted, or because its list
-// came from a watch cache. The zero value has not caught up. It is safe for concurrent use.
+// server had when this process became the leader. Until the cache reaches the target, its content
+// may be arbitrarily old: the watch may have been interrupted before the election, or the list may
+// have come from a watch cache. The zero value has not caught up. It is safe for concurrent use.
 type catchUp struct {
 	mu sync.Mutex
-	// version is the target. It is empty until it has been read.
-	version string
-	done    bool
-	// lastChange is a version below the target, after which the resource is known not to have changed.
-	// It is empty while there is none.
+	// target is empty until it has been read from the API server.
+	target string
+	done   bool
+	// lastChange is the version of the last change to the resource, so a cache need not get any
+	// further. It is empty unless that version is known and is below the target.
 	lastChange string
-	// wasAhead means that the cache may hold objects from before a restore of etcd. The changes since
-	// its version then don't tell what it lacks.
+	// wasAhead means that the cache may hold objects from before a restore of etcd. Having the last
+	// change then doesn't prove that the cache is complete.
 	wasAhead bool
 }
 
-// setTarget sets the resource version to reach.
 func (u *catchUp) setTarget(version string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.version = version
+	u.target = version
 	u.lastChange = ""
 	u.done = false
 }
 
-// setLastChange sets lastChange, unless there is a newer target by now.
+// setLastChange sets lastChange to version, unless target has been replaced in the meantime.
 func (u *catchUp) setLastChange(target, version string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.version == target {
+	if u.target == target {
 		u.lastChange = version
 	}
 }
@@ -143,17 +146,18 @@ func (u *catchUp) skip() {
 	u.done = true
 }
 
-// reached reports whether the cache has reached the target or lastChange. stored returns the cache's
-// resource version, or "" if that is unknown. Versions that can't be compared count as not reached.
-func (u *catchUp) reached(stored func() string) bool {
+// reached reports whether the cache has reached the target or lastChange. Only reaching the target
+// is remembered, because lastChange can be withdrawn. cachedVersion returns the cache's resource
+// version, or "" if that is unknown. Versions that can't be compared count as not reached.
+func (u *catchUp) reached(cachedVersion func() string) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.done {
 		return true
 	}
 
-	version := stored()
-	u.done = isAtLeast(version, u.version)
+	version := cachedVersion()
+	u.done = isAtLeast(version, u.target)
 	hasLastChange := !u.wasAhead && isAtLeast(version, u.lastChange)
 	return u.done || hasLastChange
 }

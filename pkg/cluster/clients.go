@@ -35,9 +35,9 @@ type ClientConfig struct {
 	// Events limits the Events client. It defaults to Provisioning, raised if necessary to a rate
 	// of 20 QPS and a burst of 100.
 	Events Limits
-	// OperationsConnection gives the Operations client its own connection. In a burst, the writes of
-	// Leases and PersistentVolumes together exceed the HTTP/2 streams of one connection, and each
-	// further request would dial a new one.
+	// OperationsConnection gives the Operations client its own connection. Without it, the writes of
+	// Leases and PersistentVolumes in a burst exceed the HTTP/2 streams of one connection, and each
+	// further request dials a new connection.
 	OperationsConnection bool
 }
 
@@ -54,8 +54,9 @@ type Clients struct {
 	Operations kubernetes.Interface
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
-	// BeforeSave reads a PVC before it gets storage that may have older files. With Core, those reads
-	// would halve the rate of such volumes, and with Deletion, they would wait behind failing deletions.
+	// BeforeSave rereads a PVC before its PV is saved, if the volume may contain older files. On
+	// Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
+	// they would wait behind failing deletions.
 	BeforeSave kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
 	// and backs off after errors.
@@ -74,13 +75,13 @@ type Clients struct {
 	// Gateway is for ReferenceGrants.
 	Gateway gatewayclient.GatewayV1beta1Interface
 
-	// SharesElectionPriority is true for a service account in kube-system. API Priority and Fairness
-	// puts such an account's gets, creates and updates of any Lease on the priority level of the
-	// control plane's leader elections, where requests are queued instead of refused.
+	// SharesElectionPriority is true for a service account in kube-system. When that account gets,
+	// creates or updates any Lease, API Priority and Fairness uses the priority level of the control
+	// plane's leader elections, where requests are queued instead of refused.
 	SharesElectionPriority bool
 }
 
-// backgroundLimits are fixed. No flag changes them.
+// backgroundLimits are fixed, so no flag changes them.
 var backgroundLimits = Limits{QPS: 5, Burst: 10}
 
 // snapshotPollLimits are fixed too.
@@ -99,7 +100,7 @@ func operationLimits(core Limits) Limits {
 		renewals        = 100 // Package operations sends at most this many per second.
 	)
 	if core.QPS < 0 {
-		return core
+		return core // A negative rate means no limit.
 	}
 	return Limits{QPS: writesPerRecord*core.QPS + renewals, Burst: writesPerRecord*core.Burst + renewals}
 }
@@ -108,39 +109,41 @@ const contentTypeProtobuf = "application/vnd.kubernetes.protobuf"
 
 // NewClients returns the clients. It sends no request and doesn't change cfg. If any limits are
 // invalid, the error names all of them.
-func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
+func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 	if cfg == nil {
 		return nil, errors.New("no rest.Config")
 	}
-	clients = clients.withDefaults()
-	if err := clients.validate(); err != nil {
+	settings = settings.withDefaults()
+	if err := settings.validate(); err != nil {
 		return nil, err
 	}
 	batcher := readbatch.New()
 	serializer := newCodecs(batcher.Observe)
-	direct, err := newHTTPClient(cfg, clients.Version, batcher)
+	mainConn, err := newHTTPClient(cfg, settings.Version, batcher)
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
 	clock := &serverclock.Clock{}
-	direct = settingClock(direct, clock)
-	leases := direct
-	if clients.OperationsConnection {
-		if leases, err = newHTTPClient(cfg, clients.Version, batcher); err != nil {
+	mainConn = withServerClock(mainConn, clock)
+	operationsConn := mainConn
+	if settings.OperationsConnection {
+		if operationsConn, err = newHTTPClient(cfg, settings.Version, batcher); err != nil {
 			return nil, fmt.Errorf("HTTP client for operations: %w", err)
 		}
-		fallback := &connectionFallback{main: direct.Transport}
-		leases = intercept(leases, fallback.send)
+		fallback := &connectionFallback{main: mainConn.Transport}
+		operationsConn = intercept(operationsConn, fallback.send)
 	}
 
-	// The clients share these connections, and differ in the middleware that decides which requests wait.
-	var renewals renewalPriority
-	shared := intercept(direct, renewals.yield)
-	claims := claimPriority{batcher: batcher}
+	// The clients share these connections, and differ in the middleware that decides which requests
+	// wait (see priority.go). A late renewal of the leader Lease pauses all other requests, and
+	// events wait during a burst of writes for claims.
+	var leaderLease renewalPriority
+	yielding := intercept(mainConn, leaderLease.yield)
+	claimWrites := claimPriority{batcher: batcher}
 	writeLimited := func(connection *http.Client) *http.Client {
-		client := intercept(connection, renewals.yield)
+		client := intercept(connection, leaderLease.yield)
 		client.Transport = limitWrites(client.Transport)
-		return intercept(client, claims.send)
+		return intercept(client, claimWrites.send)
 	}
 	unlimited := Limits{QPS: -1}
 	c := &Clients{SharesElectionPriority: isSystemAccount(cfg)}
@@ -150,44 +153,44 @@ func NewClients(cfg *rest.Config, clients ClientConfig) (*Clients, error) {
 		limits Limits
 		http   *http.Client
 	}{
-		{"core", &c.Core, clients.Provisioning, writeLimited(direct)},
-		{"event", &c.Events, clients.Events, intercept(shared, claims.yield)},
-		{"lease", &c.Lease, unlimited, intercept(direct, renewals.renew)},
-		{"operations", &c.Operations, operationLimits(clients.Provisioning), writeLimited(leases)},
-		{"deletion", &c.Deletion, deletionLimits(clients.Provisioning), shared},
-		{"before-save", &c.BeforeSave, clients.Provisioning, shared},
-		{"cache", &c.Caches, unlimited, shared},
-		{"background", &c.Background, backgroundLimits, shared},
-		{"capacity", &c.Capacity, clients.Capacity, shared},
+		{"core", &c.Core, settings.Provisioning, writeLimited(mainConn)},
+		{"event", &c.Events, settings.Events, intercept(yielding, claimWrites.yield)},
+		{"lease", &c.Lease, unlimited, intercept(mainConn, leaderLease.renew)},
+		{"operations", &c.Operations, operationLimits(settings.Provisioning), writeLimited(operationsConn)},
+		{"deletion", &c.Deletion, deletionLimits(settings.Provisioning), yielding},
+		{"before-save", &c.BeforeSave, settings.Provisioning, yielding},
+		{"cache", &c.Caches, unlimited, yielding},
+		{"background", &c.Background, backgroundLimits, yielding},
+		{"capacity", &c.Capacity, settings.Capacity, yielding},
 	} {
-		clientset, err := newClient(limited(cfg, client.limits, contentTypeProtobuf), client.http, serializer)
+		clientset, err := newClient(limitedConfig(cfg, client.limits, contentTypeProtobuf), client.http, serializer)
 		if err != nil {
 			return nil, fmt.Errorf("%s client: %w", client.name, err)
 		}
 		*client.into = serverclock.Client{Interface: clientset, Clock: clock}
 	}
-	if err := c.addJSONClients(cfg, clients.Provisioning, shared); err != nil {
+	if err := c.addJSONClients(cfg, settings.Provisioning, yielding); err != nil {
 		return nil, err
 	}
 	return c, nil
 }
 
 // addJSONClients sets the clients for metadata, and for custom resources, which are served only as JSON.
-func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.Client) (err error) {
-	json := func() *rest.Config {
-		return limited(cfg, limits, runtime.ContentTypeJSON)
+func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, yielding *http.Client) (err error) {
+	jsonConfig := func() *rest.Config {
+		return limitedConfig(cfg, limits, runtime.ContentTypeJSON)
 	}
-	if c.Metadata, err = metadata.NewForConfigAndClient(json(), shared); err != nil {
+	if c.Metadata, err = metadata.NewForConfigAndClient(jsonConfig(), yielding); err != nil {
 		return fmt.Errorf("metadata client: %w", err)
 	}
-	if c.Snapshot, err = snapclientset.NewForConfigAndClient(json(), shared); err != nil {
+	if c.Snapshot, err = snapclientset.NewForConfigAndClient(jsonConfig(), yielding); err != nil {
 		return fmt.Errorf("snapshot client: %w", err)
 	}
-	polls := limited(cfg, snapshotPollLimits, runtime.ContentTypeJSON)
-	if c.SnapshotPolls, err = snapclientset.NewForConfigAndClient(polls, shared); err != nil {
+	polls := limitedConfig(cfg, snapshotPollLimits, runtime.ContentTypeJSON)
+	if c.SnapshotPolls, err = snapclientset.NewForConfigAndClient(polls, yielding); err != nil {
 		return fmt.Errorf("snapshot poll client: %w", err)
 	}
-	if c.Gateway, err = gatewayclient.NewForConfigAndClient(json(), shared); err != nil {
+	if c.Gateway, err = gatewayclient.NewForConfigAndClient(jsonConfig(), yielding); err != nil {
 		return fmt.Errorf("gateway client: %w", err)
 	}
 	return nil
@@ -196,7 +199,7 @@ func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, shared *http.C
 // newHTTPClient returns an HTTP client with a connection of its own.
 func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
-	_, platform, _ := strings.Cut(rest.DefaultKubernetesUserAgent(), " (") // Audit rules match this ending.
+	_, platform, _ := strings.Cut(rest.DefaultKubernetesUserAgent(), " (") // Audit rules match this suffix.
 	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s", cmp.Or(version, "unknown"), platform)
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {
@@ -208,8 +211,8 @@ func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher)
 	return rest.HTTPClientFor(c)
 }
 
-// settingClock returns a copy of the client whose responses set the clock.
-func settingClock(client *http.Client, clock *serverclock.Clock) *http.Client {
+// withServerClock returns a copy of the client whose responses set the clock.
+func withServerClock(client *http.Client, clock *serverclock.Clock) *http.Client {
 	return intercept(client, func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 		response, err := next.RoundTrip(r)
 		if err == nil {
@@ -239,13 +242,13 @@ func (i *interceptor) WrappedRoundTripper() http.RoundTripper { return i.next }
 
 func (c ClientConfig) validate() error {
 	return errors.Join(
-		wrapLimits("provisioning client", c.Provisioning),
-		wrapLimits("capacity client", c.Capacity),
-		wrapLimits("event client", c.Events),
+		validateLimits("provisioning client", c.Provisioning),
+		validateLimits("capacity client", c.Capacity),
+		validateLimits("event client", c.Events),
 	)
 }
 
-func wrapLimits(name string, l Limits) error {
+func validateLimits(name string, l Limits) error {
 	if err := l.Validate(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -253,25 +256,26 @@ func wrapLimits(name string, l Limits) error {
 }
 
 func (c ClientConfig) withDefaults() ClientConfig {
-	orDefault := func(l *Limits, limits Limits) {
+	orDefault := func(l *Limits, defaults Limits) {
 		if *l == (Limits{}) {
-			*l = limits
+			*l = defaults
 		}
 		if l.QPS == 0 {
-			l.QPS = 5
+			l.QPS = 5 // This is client-go's default.
 		}
 	}
 	orDefault(&c.Provisioning, FleetLimits.Provisioning)
 	orDefault(&c.Capacity, FleetLimits.Capacity)
+
 	if c.Events == (Limits{}) && c.Provisioning.QPS < 0 {
-		c.Events = Limits{QPS: -1}
+		c.Events = Limits{QPS: -1} // Provisioning has no limit, so its events have none either.
 	}
 	orDefault(&c.Events, Limits{QPS: max(c.Provisioning.QPS, 20), Burst: max(c.Provisioning.Burst, 100)})
 	return c
 }
 
-// limited returns a copy of cfg with the content type, and one rate limiter for a whole clientset.
-func limited(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
+// limitedConfig returns a copy of cfg with the content type, and one rate limiter for a whole clientset.
+func limitedConfig(cfg *rest.Config, limits Limits, contentType string) *rest.Config {
 	c := rest.CopyConfig(cfg)
 	c.QPS = limits.QPS
 	c.Burst = limits.Burst

@@ -32,7 +32,7 @@ type Address struct {
 // Master alone, and otherwise the pod's service account. It reads files, but sends no request.
 // NewClients sets the rate limits and the user agent on copies of the result.
 func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
-	if simulation := host.Simulated(ctx); simulation != nil {
+	if simulation := host.Simulated(ctx); simulation != nil { // Tests can simulate the API server.
 		return &rest.Config{Host: "http://simulation.invalid", Transport: simulation.API}, nil
 	}
 
@@ -75,7 +75,8 @@ func Namespace(ctx context.Context, from Address) (string, error) {
 	return namespace, nil
 }
 
-// kubeconfig returns the kubeconfig with the overrides of a, and its paths, or "" if there is none.
+// kubeconfig returns the kubeconfig with the overrides from the Address. The second result joins the
+// paths of the files, and is empty if there is no kubeconfig.
 func (a Address) kubeconfig(ctx context.Context) (clientcmd.ClientConfig, string) {
 	rules := &clientcmd.ClientConfigLoadingRules{
 		Precedence:       a.Kubeconfigs,

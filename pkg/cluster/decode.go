@@ -19,49 +19,52 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// client is a clientset that reports the watch events of its most used API groups to package
-// readbatch, which saves CPU time by batching reads during a burst of events.
-type client struct {
+// observingClient is a clientset that reports the watch events of its most used API groups to
+// package readbatch, which saves CPU time by batching reads during a burst of events.
+type observingClient struct {
 	kubernetes.Interface
 	core         coreclient.CoreV1Interface
 	storage      storageclient.StorageV1Interface
 	coordination coordinationclient.CoordinationV1Interface
 }
 
-func (c *client) CoreV1() coreclient.CoreV1Interface                         { return c.core }
-func (c *client) StorageV1() storageclient.StorageV1Interface                { return c.storage }
-func (c *client) CoordinationV1() coordinationclient.CoordinationV1Interface { return c.coordination }
+func (c *observingClient) CoreV1() coreclient.CoreV1Interface          { return c.core }
+func (c *observingClient) StorageV1() storageclient.StorageV1Interface { return c.storage }
+func (c *observingClient) CoordinationV1() coordinationclient.CoordinationV1Interface {
+	return c.coordination
+}
 
 func newClient(config *rest.Config, transport *http.Client, serializer codecs) (kubernetes.Interface, error) {
 	var err error
-	c := &client{}
+	c := &observingClient{}
 	if c.Interface, err = kubernetes.NewForConfigAndClient(config, transport); err != nil {
 		return nil, err
 	}
 
-	group := func(path string, version schema.GroupVersion) rest.Interface {
+	// Each of these groups gets a REST client with our codecs. Errors are collected in err.
+	newGroupClient := func(path string, version schema.GroupVersion) rest.Interface {
 		config := *config
 		config.APIPath = path
 		config.GroupVersion = &version
 		config.NegotiatedSerializer = serializer
-		made, groupErr := rest.RESTClientForConfigAndClient(&config, transport)
+		groupClient, groupErr := rest.RESTClientForConfigAndClient(&config, transport)
 		err = errors.Join(err, groupErr)
-		return made
+		return groupClient
 	}
-	c.core = coreclient.New(group("/api", corev1.SchemeGroupVersion))
-	c.storage = storageclient.New(group("/apis", storagev1.SchemeGroupVersion))
-	c.coordination = coordinationclient.New(group("/apis", coordinationv1.SchemeGroupVersion))
+	c.core = coreclient.New(newGroupClient("/api", corev1.SchemeGroupVersion))
+	c.storage = storageclient.New(newGroupClient("/apis", storagev1.SchemeGroupVersion))
+	c.coordination = coordinationclient.New(newGroupClient("/apis", coordinationv1.SchemeGroupVersion))
 	return c, err
 }
 
-// codecs wraps the codecs of client-go, and reports the object of each watch event in protobuf.
+// codecs wraps the codecs of client-go, and reports each watch event that arrives in protobuf.
 type codecs struct {
 	runtime.NegotiatedSerializer
 	// mediaTypes is built in advance, because it is read for each request.
 	mediaTypes []runtime.SerializerInfo
 }
 
-// newCodecs returns codecs that call observe with the UID of the object of each watch event in protobuf.
+// newCodecs returns codecs that call observe with the object's UID for each protobuf watch event.
 func newCodecs(observe func(uid string)) codecs {
 	base := scheme.Codecs.WithoutConversion()
 	mediaTypes := slices.Clone(base.SupportedMediaTypes())
@@ -81,8 +84,8 @@ type observingSerializer struct {
 	observe func(uid string)
 }
 
-// Decode implements runtime.Decoder. It recognizes the object of a watch event by a nil into, which
-// typed clients set only for an ordinary response.
+// Decode implements runtime.Decoder. Typed clients set into only for an ordinary response, so a nil
+// into means that data is the object of a watch event.
 func (s observingSerializer) Decode(
 	data []byte, defaults *schema.GroupVersionKind, into runtime.Object,
 ) (runtime.Object, *schema.GroupVersionKind, error) {

@@ -73,7 +73,7 @@ func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 //
 // Deprecated: Use OnWaitingClaim.
 func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
-	return register(i.claims, asClaim, func(obj any) bool { return isBound(obj) || askedVolume(obj) != "" }, handler)
+	return register(i.claims, asClaim, func(obj any) bool { return isBound(obj) || requestedVolume(obj) != "" }, handler)
 }
 
 // PendingClaimsOf returns the claims of a StorageClass that have no volume, in no order.

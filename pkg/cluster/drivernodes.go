@@ -18,11 +18,12 @@ import (
 type DriverNodes struct {
 	driver string
 	cache  *Cache
-	once   sync.Once
+
+	startOnce sync.Once
 	// needed is closed by the first call of Ready or Nodes.
 	needed chan struct{}
-	// until is when Ready stops waiting for the first list. It is set before needed is closed.
-	until time.Time
+	// waitDeadline is when Ready stops waiting for the first list. It is set before needed is closed.
+	waitDeadline time.Time
 }
 
 const (
@@ -76,14 +77,14 @@ func (n *DriverNodes) Run(ctx context.Context) {
 	}
 }
 
-// Ready reports whether the wait for the nodes is over, because they are known, they can't be read,
-// or five seconds have passed since the first call.
+// Ready reports whether callers should stop waiting for the list of nodes, because it has arrived, it
+// can't be read, or five seconds have passed since the first call. The first call starts the watch.
 func (n *DriverNodes) Ready() bool {
-	n.once.Do(func() {
-		n.until = time.Now().Add(csiNodesTimeout)
+	n.startOnce.Do(func() {
+		n.waitDeadline = time.Now().Add(csiNodesTimeout)
 		close(n.needed)
 	})
-	return n.cache.HasSynced() || n.cache.LastError() != nil || !time.Now().Before(n.until)
+	return n.cache.HasSynced() || n.cache.LastError() != nil || !time.Now().Before(n.waitDeadline)
 }
 
 // Nodes returns the names of the nodes that have the driver, in no order, or nil while they are unknown.

@@ -11,39 +11,41 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// evictedUID marks the event that takes an object out of the cache although it still exists.
-// eventHandler passes it to no handler, so none can take it for a deletion. The API server chooses
-// all UIDs, so no real object has this one.
+// evictedUID marks the Deleted event that evicts an object, which means that the object leaves the
+// cache although it still exists. eventHandler drops this event, so that no handler mistakes it for
+// a deletion. The API server chooses all UIDs, so no real object has this UID.
 const evictedUID types.UID = "evicted-from-cache"
 
-// filter lets a sidecar that runs on every node cache only the PVs and PVCs that its node needs.
-// The API server can't select those, so filter drops the others as they are decoded. Handlers still
-// get every real deletion, and the change after which an object is no longer needed. An object that
-// is needed again comes to them as an addition.
+// filter lets a sidecar that runs on every node cache only the PVs and PVCs that its node needs. The
+// API server can't select those objects, so filter drops the others as they are decoded. Handlers
+// still get every real deletion, and the change that makes an object unneeded. If the object is
+// needed again later, handlers get it as an addition.
 //
-// It needs no lock, because the reflector has only one list or watch at a time, and stopping a
-// watch waits for its goroutine. A nil filter drops nothing.
+// A filter needs no lock, because client-go's reflector runs only one list or watch at a time, and
+// stopping a watch waits for its goroutine. A nil filter is valid, and drops nothing.
 type filter struct {
 	needs   func(obj runtime.Object) bool
 	example runtime.Object
 
-	// held names the objects that have been passed to the informer. Its store lags, so it can't tell.
+	// held names the objects that have been passed to the informer. The informer's store can't
+	// answer that question, because it is updated later.
 	held sets.Set[cache.ObjectName]
 	// listed names the objects that the current list has passed on. It is nil between lists.
 	listed sets.Set[cache.ObjectName]
-	// leaving names the held objects that are no longer needed, and are about to be evicted.
-	leaving sets.Set[cache.ObjectName]
+	// toEvict names the held objects that are no longer needed, and are about to be evicted.
+	toEvict sets.Set[cache.ObjectName]
 }
 
-// filterBy makes the cache store only the objects for which needs returns true, or panics.
+// filterBy makes the cache store only the objects for which needs returns true. If needs panics, the
+// object is stored.
 func (c *Cache) filterBy(example runtime.Object, needs func(obj runtime.Object) bool) {
 	c.filter = &filter{
 		example: example,
 		held:    sets.New[cache.ObjectName](),
-		leaving: sets.New[cache.ObjectName](),
+		toEvict: sets.New[cache.ObjectName](),
 		needs: func(obj runtime.Object) bool {
 			needed := true
-			c.guard(func() { needed = needs(obj) })
+			c.callGuarded(func() { needed = needs(obj) })
 			return needed
 		},
 	}
@@ -60,13 +62,14 @@ func (f *filter) endList() {
 	if f != nil {
 		f.held = f.listed
 		f.listed = nil
-		f.leaving = f.leaving.Intersection(f.held)
+		f.toEvict = f.toEvict.Intersection(f.held)
 	}
 }
 
-// admits reports whether an item belongs in the list. One that the informer has must be in it even
-// if it is no longer needed, or it would count as deleted. The next watch evicts it.
-func (f *filter) admits(item runtime.Object) bool {
+// admit reports whether an item belongs in the current list, and if so records it as listed. An
+// object that the informer already has must stay in the list even if it is no longer needed, or the
+// informer would report it as deleted. The next watch evicts that object.
+func (f *filter) admit(item runtime.Object) bool {
 	object, ok := item.(metav1.Object)
 	if f == nil || !ok {
 		return true
@@ -80,7 +83,7 @@ func (f *filter) admits(item runtime.Object) bool {
 	return true
 }
 
-// hold notes that the informer has received a version of an object.
+// hold records that the informer has received an object. An unneeded object is marked for eviction.
 func (f *filter) hold(name cache.ObjectName, needed bool) {
 	if f.listed != nil {
 		f.listed.Insert(name)
@@ -88,9 +91,9 @@ func (f *filter) hold(name cache.ObjectName, needed bool) {
 		f.held.Insert(name)
 	}
 	if needed {
-		f.leaving.Delete(name)
+		f.toEvict.Delete(name)
 	} else {
-		f.leaving.Insert(name)
+		f.toEvict.Insert(name)
 	}
 }
 
@@ -101,7 +104,7 @@ func (f *filter) release(name cache.ObjectName) {
 		return
 	}
 	f.held.Delete(name)
-	f.leaving.Delete(name)
+	f.toEvict.Delete(name)
 }
 
 // stub returns an object that has nothing but this metadata.
@@ -136,8 +139,8 @@ func (f *filter) watch(ctx context.Context, source watch.Interface, options meta
 }
 
 // filteredWatch is a watch whose events pass through a filter. It updates the filter only after the
-// reflector has received an event, because a watch can be stopped at any time, and the next one
-// then brings that event again.
+// reflector has received an event. A watch can be stopped at any time, and the next watch then
+// delivers the unreceived event again.
 type filteredWatch struct {
 	*filter
 	// events is unbuffered, so a completed send means that the reflector has the event.
@@ -155,9 +158,10 @@ func (w *filteredWatch) Stop() {
 	<-w.ended
 }
 
-// run forwards events until the source or ctx ends. version is the one that the informer has.
+// run forwards events until the source or ctx ends, and evicts unneeded objects between events.
+// version is the resource version that the informer has.
 func (w *filteredWatch) run(ctx context.Context, source watch.Interface, version string) {
-	for w.evict(ctx, version) {
+	for w.evictUnneeded(ctx, version) {
 		select {
 		case <-ctx.Done():
 			return
@@ -166,7 +170,7 @@ func (w *filteredWatch) run(ctx context.Context, source watch.Interface, version
 				return
 			}
 			object, isObject := event.Object.(metav1.Object)
-			if !isObject { // It is an error, after which the reflector ends the watch.
+			if !isObject { // The event is an error, after which the reflector ends the watch.
 				w.send(ctx, event)
 				return
 			}
@@ -178,7 +182,7 @@ func (w *filteredWatch) run(ctx context.Context, source watch.Interface, version
 	}
 }
 
-// forward sends an event, or a bookmark in its place. It returns false if the watch has been stopped.
+// forward sends an event to the reflector. It returns false if the watch has been stopped.
 func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object metav1.Object) bool {
 	name := cache.MetaObjectToName(object)
 	var onceSent func()
@@ -187,14 +191,15 @@ func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object m
 		if needed := w.needs(event.Object); needed || w.held.Has(name) || w.listed.Has(name) {
 			onceSent = func() { w.hold(name, needed) }
 		} else {
-			// The version must advance all the same, for Informers.CaughtUp and to resume the watch.
+			// The object is dropped. A bookmark replaces the event, because the cache's resource
+			// version must still advance, for Informers.CaughtUp and to resume the watch.
 			event = watch.Event{Type: watch.Bookmark, Object: w.stub(cache.ObjectName{}, "", object.GetResourceVersion())}
 		}
 	case watch.Deleted:
 		onceSent = func() { w.release(name) }
 	case watch.Bookmark:
 		if w.listed != nil && object.GetAnnotations()[metav1.InitialEventsAnnotationKey] == "true" {
-			onceSent = w.endList
+			onceSent = w.endList // This bookmark ends a streaming list.
 		}
 	}
 
@@ -205,14 +210,16 @@ func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object m
 	return sent
 }
 
-// evict takes the objects that are no longer needed out of the informer, and returns false if the
-// watch has been stopped. Each event carries the version that the informer already has, because a
-// watch resumes from the version of its last event.
-func (w *filteredWatch) evict(ctx context.Context, version string) bool {
-	if w.listed != nil { // An object that a streaming list lacks at its end counts as deleted.
+// evictUnneeded takes the objects that are no longer needed out of the informer, and returns false
+// if the watch has been stopped. Each event carries the version that the informer already has,
+// because a watch resumes from the version of its last event.
+func (w *filteredWatch) evictUnneeded(ctx context.Context, version string) bool {
+	// Evictions wait for the end of a streaming list, because the informer reports an object as
+	// deleted if the complete list lacks it.
+	if w.listed != nil {
 		return true
 	}
-	for name := range w.leaving {
+	for name := range w.toEvict {
 		if !w.send(ctx, watch.Event{Type: watch.Deleted, Object: w.stub(name, evictedUID, version)}) {
 			return false
 		}

@@ -34,9 +34,8 @@ const (
 type PVFinalizers struct {
 	access *Access
 
-	mu sync.Mutex
-	// logged is the method that report has last announced.
-	logged finalizerMethod
+	mu           sync.Mutex
+	loggedMethod finalizerMethod
 }
 
 // finalizerMethod is how finalizers of PersistentVolumes can be changed.
@@ -54,11 +53,12 @@ func PVResource() schema.GroupResource { return corev1.Resource("persistentvolum
 // NewPVFinalizers returns a PVFinalizers. access must have been created for PVResource.
 func NewPVFinalizers(access *Access) *PVFinalizers { return &PVFinalizers{access: access} }
 
-// Run reviews the refused verbs once a minute until ctx ends, and calls reviewed after each round.
+// Run asks the API server again about the refused verbs once a minute, until ctx ends. It calls
+// reviewed after each round.
 func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 	_ = wait.PollUntilContextCancel(ctx, accessInterval, false, func(ctx context.Context) (bool, error) {
 		f.access.AskAgain(ctx)
-		f.report(ctx)
+		f.logMethodChange(ctx)
 		reviewed()
 		return false, nil
 	})
@@ -67,15 +67,15 @@ func (f *PVFinalizers) Run(ctx context.Context, reviewed func()) {
 // Ask asks the API server whether finalizers can be changed. Each access review may take five seconds.
 func (f *PVFinalizers) Ask(ctx context.Context) {
 	f.access.Ask(ctx, verbPatch)
-	f.askForUpdate(ctx)
+	f.askAboutUpdate(ctx)
 }
 
-// askForUpdate reviews the verbs get and update if patch is denied.
-func (f *PVFinalizers) askForUpdate(ctx context.Context) {
+// askAboutUpdate reviews the verbs get and update if patch is denied, and logs a change of method.
+func (f *PVFinalizers) askAboutUpdate(ctx context.Context) {
 	if f.access.Denied(verbPatch) {
 		f.access.Ask(ctx, verbUpdate, verbGet)
 	}
-	f.report(ctx)
+	f.logMethodChange(ctx)
 }
 
 // Denied reports whether reviews have confirmed that this service account cannot change finalizers.
@@ -85,7 +85,7 @@ func (f *PVFinalizers) Denied() bool { return f.method() == notAtAll }
 func (f *PVFinalizers) Refusal() error {
 	refused := f.access.Refusal(verbPatch)
 	if refused == nil || (f.access.Refusal(verbUpdate) == nil && f.access.Refusal(verbGet) == nil) {
-		return nil
+		return nil // Write can use either patch, or get and update.
 	}
 	return refused
 }
@@ -94,19 +94,22 @@ func (f *PVFinalizers) Refusal() error {
 func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) error {
 	if f.access.Refusal(verbPatch) == nil {
 		err := PatchPVFinalizer(ctx, client, p)
+		// After a 403, Observe sends an access review. If that review grants patch, the 403 has
+		// another cause, such as a webhook, and update wouldn't help.
 		if !apierrors.IsForbidden(err) || f.access.Observe(ctx, verbPatch, err) == nil {
 			return err
 		}
-		f.askForUpdate(ctx)
+		f.askAboutUpdate(ctx)
 	}
 
 	// The verb patch is refused, so fall back to get and update.
 	if refused := f.Refusal(); refused != nil {
 		return fmt.Errorf("change finalizer of PersistentVolume %q: %w", p.PV, refused)
 	}
+
 	verb, err := updatePVFinalizer(ctx, client, p)
 	if apierrors.IsForbidden(err) && f.access.Observe(ctx, verb, err) != nil {
-		f.report(ctx)
+		f.logMethodChange(ctx)
 		err = f.Refusal()
 	}
 	if err != nil {
@@ -121,7 +124,7 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 	var outdated bool
 	_, err = update(ctx, client.CoreV1().PersistentVolumes(), p.PV, p.UID,
 		func(live *corev1.PersistentVolume) (changed bool) {
-			verb = verbUpdate
+			verb = verbUpdate // The GET has succeeded.
 			if outdated = p.ResourceVersion != "" && live.ResourceVersion != p.ResourceVersion; outdated {
 				return false
 			}
@@ -130,7 +133,7 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 
 	switch {
 	case errors.Is(err, ErrGone) && p.Remove:
-		return verb, nil
+		return verb, nil // The finalizer has gone with the PersistentVolume.
 	case err == nil && outdated:
 		return verb, apierrors.NewConflict(PVResource(), p.PV, errors.New("it has been changed"))
 	}
@@ -147,15 +150,15 @@ func (f *PVFinalizers) method() finalizerMethod {
 	return byUpdate
 }
 
-// report logs how finalizers are changed, if that differs from the last log line.
-func (f *PVFinalizers) report(ctx context.Context) {
+// logMethodChange logs how finalizers are changed, if the method differs from the last one logged.
+func (f *PVFinalizers) logMethodChange(ctx context.Context) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	method := f.method()
-	if method == f.logged {
+	if method == f.loggedMethod {
 		return
 	}
-	f.logged = method
+	f.loggedMethod = method
 
 	logger := klog.FromContext(ctx)
 	rule := f.access.rule(verbPatch)
@@ -221,11 +224,13 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	}
 
 	volumes := client.CoreV1().PersistentVolumes()
+	// If the caller has set a resource version, a conflict is the caller's to handle.
 	retriable := func(err error) bool { return apierrors.IsConflict(err) && p.ResourceVersion == "" && ctx.Err() == nil }
 	err = retry.OnError(conflictBackoff, retriable, func() error {
 		_, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{})
 		// If the UID differs, the API server responds with Invalid, or in old versions with Conflict.
-		// Conflict can also mean that concurrent writes have exhausted its retries, so a read must tell.
+		// Conflict can also mean that concurrent writes have exhausted the server's retries. So after
+		// Invalid, or a Conflict that p.ResourceVersion doesn't explain, a read checks the UID.
 		if !apierrors.IsInvalid(err) && (!apierrors.IsConflict(err) || p.ResourceVersion != "") {
 			return err
 		}
@@ -238,6 +243,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 		}
 		return err
 	})
+
 	if apierrors.IsNotFound(err) {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
 	}
@@ -247,7 +253,8 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	return fmt.Errorf("patch finalizer of PersistentVolume %q: %w", p.PV, err)
 }
 
-// body returns p as a strategic merge patch. The UID in it makes the patch fail for another object.
+// body returns p as a strategic merge patch. The patch includes the UID, so it fails if another
+// object has taken the name.
 func (p FinalizerPatch) body() ([]byte, error) {
 	key := "finalizers"
 	if p.Remove {

@@ -11,8 +11,8 @@ import (
 )
 
 // A cache may first try a plain list (an ordinary LIST request) in place of client-go's streaming
-// list. These limits end that attempt when streaming is the better choice. They apply to each
-// request, because all pages together can rightly take longer.
+// list. If a request exceeds one of these limits, the cache falls back to streaming. The limits
+// apply to each page, because a whole list can legitimately take longer.
 const (
 	// firstListTimeout is the API server's default limit, which a stalled proxy doesn't enforce.
 	firstListTimeout = time.Minute
@@ -21,16 +21,17 @@ const (
 	firstListJSONBytes = 4 << 20
 )
 
-// errListedPlainly refuses the reflector's streaming list, which makes it call listAll instead.
+// errListedPlainly is returned to client-go's reflector when it starts a streaming list. The
+// reflector then falls back to listAll, which returns the plain list that has already been read.
 var errListedPlainly = errors.New("a plain list has been read instead")
 
-// tryPlainList reads the first list of a cache as a plain one, and reports whether it has left a
-// result for listAll. A streaming list sends each object as a watch event, which takes nearly twice
-// the CPU time in both the API server and the sidecar.
+// tryPlainList reads the first list of a cache as a plain list, stores it in c.firstList, and
+// reports whether that has succeeded. A streaming list sends each object as a watch event, which
+// takes nearly twice the CPU time in both the API server and the sidecar.
 //
-// There is only one try, because a plain list that can't end within a minute would fail forever.
-// It precedes the reflector's own attempt, so that a failure neither adds to the backoff nor waits
-// for plain lists to work again.
+// There is only one try, because a plain list that needs more than a minute would fail forever. The
+// try comes before the reflector's own attempt. After a failure, the streaming list therefore starts
+// at once, and the reflector's backoff doesn't grow.
 func (c *Cache) tryPlainList(ctx context.Context) bool {
 	c.startsWithPlainList = false
 
@@ -38,7 +39,7 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 	defer cancel()
 	version := anyVersion
 	if c.consistentUnless != nil {
-		version = ""
+		version = "" // This asks for a consistent list, until consistentUnless is closed.
 		go func() {
 			select {
 			case <-c.consistentUnless:
@@ -48,7 +49,7 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 		}()
 	}
 
-	c.reader.canFallBack = true
+	c.reader.canFallBack = true // This turns on the limits above.
 	list, err := c.readList(ctx, version)
 	c.reader.canFallBack = false
 	if err == nil {
@@ -56,7 +57,7 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 		return true
 	}
 
-	// A missing permission is reported, with advice, if the next attempt is denied too.
+	// A missing permission isn't logged here. It is logged, with advice, if streaming is denied too.
 	if ctx.Err() == nil && !apierr.Denied(err) {
 		klog.FromContext(ctx).Info("The first list failed, trying a streaming list",
 			"resource", c.name, "reason", err.Error())

@@ -187,7 +187,7 @@ func TestOnlyTheFirstListsOfACentralSidecarArePlain(t *testing.T) {
 				}
 
 				time.Sleep(time.Minute)
-				for _, c := range informers.builtIn() {
+				for _, c := range informers.builtInCaches() {
 					c.distrust()
 				}
 				time.Sleep(time.Minute)

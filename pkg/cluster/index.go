@@ -16,11 +16,13 @@ import (
 // index finds the objects of a cache by a value, such as their UID.
 //
 // client-go spends about 300 bytes on a map for each key of an index, and most values belong to a
-// single object. So the key is only the hash bucket of the value, and find filters the bucket.
+// single object. To save that memory, the key is only the hash bucket of the value, and find picks
+// the matching objects out of the bucket.
 type index struct {
 	name string
-	// valueOf returns the value of a stored object, or "" to leave the object out. It is called for a
-	// whole bucket at each lookup, so it should read a compact form without converting it.
+	// valueOf returns the value of a stored object, or "" to leave the object out. Most objects are
+	// stored in a compact form, such as shortClaim or boundPV. Each lookup calls valueOf for a whole
+	// bucket, so valueOf should read a compact form without converting it to the API type.
 	valueOf func(obj any) string
 }
 
@@ -34,9 +36,9 @@ func bucketOf(value string) string {
 // indexers returns the indexes in the form that client-go takes.
 func indexers(indexes ...index) cache.Indexers {
 	all := cache.Indexers{}
-	for _, x := range indexes {
-		all[x.name] = func(obj any) ([]string, error) {
-			if value := x.valueOf(obj); value != "" {
+	for _, idx := range indexes {
+		all[idx.name] = func(obj any) ([]string, error) {
+			if value := idx.valueOf(obj); value != "" {
 				return []string{bucketOf(value)}, nil
 			}
 			return nil, nil
@@ -46,14 +48,14 @@ func indexers(indexes ...index) cache.Indexers {
 }
 
 // find returns the objects of c that have the value, converted and in no order.
-func find[T any](c *Cache, x index, value string, convert func(any) T) []T {
-	bucket, err := c.GetIndexer().ByIndex(x.name, bucketOf(value))
+func find[T any](c *Cache, idx index, value string, convert func(any) T) []T {
+	bucket, err := c.GetIndexer().ByIndex(idx.name, bucketOf(value))
 	if err != nil {
 		panic(err) // The cache was created without this index.
 	}
 	var found []T
 	for _, obj := range bucket {
-		if x.valueOf(obj) == value {
+		if idx.valueOf(obj) == value {
 			found = append(found, convert(obj))
 		}
 	}
@@ -62,7 +64,7 @@ func find[T any](c *Cache, x index, value string, convert func(any) T) []T {
 
 // claimsByUID leaves out the claims of other drivers that no controller needs.
 var claimsByUID = index{"uid", func(obj any) string {
-	if irrelevant(obj) {
+	if isIrrelevantClaim(obj) {
 		return ""
 	}
 	return string(identity(obj))
@@ -83,8 +85,8 @@ var waitingClaimsBySource = index{"waitingSource", func(obj any) string {
 	return claimsBySource.valueOf(obj)
 }}
 
-// claimsByAskedVolume indexes the claims that aren't Bound yet by their spec.volumeName.
-var claimsByAskedVolume = index{"volume", askedVolume}
+// claimsByVolumeName indexes the claims that aren't Bound yet by their spec.volumeName.
+var claimsByVolumeName = index{"volume", requestedVolume}
 
 // pvsByHandle returns the index for InformersConfig.Handle.
 func pvsByHandle(handleOf func(*corev1.PersistentVolume) string) index {
@@ -105,7 +107,8 @@ var pvsByPath = index{"path", func(obj any) string {
 	return ""
 }}
 
-// releasedPVsByPath is pvsByPath for the volumes that should be deleted, which a boundPV never is.
+// releasedPVsByPath is like pvsByPath, but has only the volumes that should be deleted. A boundPV is
+// in use, so it is always left out.
 var releasedPVsByPath = pvIndex("releasedPath",
 	func(pv *corev1.PersistentVolume) string {
 		if !volume.ShouldDelete(pv) {
@@ -124,8 +127,8 @@ var pvsByClaimName = pvIndex("claimName",
 	},
 	func(b *boundPV) string { return b.claimNamespace.Value() + "/" + b.claimName })
 
-// pvIndex returns an index of this driver's PersistentVolumes. It takes a function for each of their
-// stored forms, so that none can be overlooked.
+// pvIndex returns an index of this driver's PersistentVolumes, which are stored either whole or as a
+// boundPV. It takes a function for each form, so that neither can be overlooked.
 func pvIndex(name string, ofWhole func(*corev1.PersistentVolume) string, ofBound func(*boundPV) string) index {
 	return index{name, func(obj any) string {
 		switch pv := obj.(type) {

@@ -42,10 +42,10 @@ type InformersConfig struct {
 	LastApplied bool
 	// Attachments also watches VolumeAttachments. It is for drivers with PUBLISH_UNPUBLISH_VOLUME.
 	Attachments bool
-	// OptionalAttachments watches them even without Attachments, as long as RBAC allows it.
+	// OptionalAttachments watches VolumeAttachments even without Attachments, if RBAC allows it.
 	OptionalAttachments bool
-	// NoStandby means that the process works from its start, without leader election. A cache that a
-	// consistent read has filled then counts for CaughtUp as soon as it has synced.
+	// NoStandby means that the process works from its start, without leader election. If a consistent
+	// read has filled a cache, CaughtUp then returns true as soon as that cache has synced.
 	NoStandby bool
 	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
@@ -95,7 +95,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	core := cfg.Client.CoreV1()
 	storage := cfg.Client.StorageV1()
 	var errs []error
-	built := func(c *Cache, err error) *Cache {
+	// collect gathers the errors of the constructors, and applies FromWatchCache to each cache.
+	collect := func(c *Cache, err error) *Cache {
 		if errs = append(errs, err); err == nil {
 			c.fromWatchCache = cfg.FromWatchCache
 		}
@@ -105,26 +106,26 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		pvsByHandle: byHandle,
 		noStandby:   cfg.NoStandby,
 		ahead:       make(chan error, 1),
-		claims: built(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
+		claims: collect(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, waitingClaimsBySource, claimsByAskedVolume),
+			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, waitingClaimsBySource, claimsByVolumeName),
 		})),
-		pvs: built(newTypedCache(core.PersistentVolumes(), CacheConfig{
+		pvs: collect(newTypedCache(core.PersistentVolumes(), CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim: trim.pv, Indexers: indexers(byHandle, pvsByPath, releasedPVsByPath),
 		})),
-		classes: built(newTypedCache(storage.StorageClasses(), CacheConfig{
+		classes: collect(newTypedCache(storage.StorageClasses(), CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,
 		})),
 	}
 	if cfg.Attachments || cfg.OptionalAttachments {
-		i.attachments = built(newTypedCache(storage.VolumeAttachments(), CacheConfig{
+		i.attachments = collect(newTypedCache(storage.VolumeAttachments(), CacheConfig{
 			Name: "volumeattachments.storage.k8s.io", Example: &storagev1.VolumeAttachment{}, Client: cfg.Client,
 			Trim: trimAttachment, Indexers: indexers(attachmentsByVolume),
 		}))
 	}
 	if cfg.Gateway != nil {
-		i.grants = built(newTypedCache(cfg.Gateway.ReferenceGrants(metav1.NamespaceAll), CacheConfig{
+		i.grants = collect(newTypedCache(cfg.Gateway.ReferenceGrants(metav1.NamespaceAll), CacheConfig{
 			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{},
 			Client: cfg.Gateway, Indexers: indexers(grantsByNamespace),
 		}))
@@ -135,15 +136,15 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 	}
-	if scope := nodecache.Of(cfg.Client); scope != nil {
+	if scope := nodecache.Of(cfg.Client); scope != nil { // The sidecar serves a single node.
 		i.limitTo(scope, trim)
 	}
 	i.prepareForManyVolumes(cfg.Client)
-	i.superviseAll()
+	i.registerCaches()
 	return i, nil
 }
 
-// prepareForManyVolumes lowers the cost of lists for the caches that grow with the number of volumes.
+// prepareForManyVolumes makes lists cheaper for the caches that grow with the number of volumes.
 func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 	core := client.CoreV1()
 	i.claims.listByName = func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
@@ -152,14 +153,15 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 
 	prepare := func(c *Cache, group rest.Interface, resource string, example protobufObject) {
 		c.reusesEntries = true
-		if client, _ := group.(*rest.RESTClient); client != nil { // A fake clientset has none.
+		if restClient, _ := group.(*rest.RESTClient); restClient != nil { // A fake clientset has none.
 			c.reader = &listReader{
-				client:               client,
+				client:               restClient,
 				resource:             resource,
 				example:              example,
 				ignoresManagedFields: ignoresManagedFields,
 			}
-			// A plain list takes more of the API server's memory, which would add up over all nodes.
+			// A plain (not streaming) list saves CPU time, but takes more of the API server's
+			// memory. With fromWatchCache, every node runs this cache, and that memory would add up.
 			c.startsWithPlainList = !c.fromWatchCache
 		}
 	}
@@ -170,24 +172,26 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 	}
 }
 
-// superviseAll registers the caches with Supervise and WaitForSync.
-func (i *Informers) superviseAll() {
-	for _, c := range i.builtIn() {
+// registerCaches registers the caches with Supervise and WaitForSync.
+func (i *Informers) registerCaches() {
+	for _, c := range i.builtInCaches() {
 		c.onAhead = i.reportAhead
 		c.required = !c.optional
 		ready := c.HasSynced
 		if c.optional {
-			ready = c.tried
+			ready = c.hasSyncedOrFailed
 		}
 		i.Require(c.name, ready, c.LastError)
 	}
-	if i.grants != nil { // Without them, only claims with a source in another namespace fail.
-		i.Require(i.grants.name, i.grants.tried, i.grants.LastError)
+
+	// Startup goes on without ReferenceGrants, because only sources in other namespaces need them.
+	if i.grants != nil {
+		i.Require(i.grants.name, i.grants.hasSyncedOrFailed, i.grants.LastError)
 	}
 }
 
-// builtIn returns the caches of built-in resources: all but the ReferenceGrants.
-func (i *Informers) builtIn() []*Cache {
+// builtInCaches returns the caches of built-in resources: all but the ReferenceGrants.
+func (i *Informers) builtInCaches() []*Cache {
 	caches := []*Cache{i.claims, i.pvs, i.classes}
 	if i.attachments != nil {
 		caches = append(caches, i.attachments)
@@ -198,9 +202,9 @@ func (i *Informers) builtIn() []*Cache {
 // Run watches until ctx ends. It returns soon after that, even if the API server doesn't respond.
 func (i *Informers) Run(ctx context.Context) {
 	var watches sync.WaitGroup
-	for _, c := range i.builtIn() {
+	for _, c := range i.builtInCaches() {
 		watches.Go(func() {
-			i.awaitClasses(ctx, c)
+			i.awaitClassesIfNeeded(ctx, c)
 			c.RunWithContext(ctx)
 		})
 	}
@@ -214,7 +218,7 @@ func (i *Informers) Run(ctx context.Context) {
 const (
 	// grantsReportDelay is how long ReferenceGrants may take to sync before that is logged.
 	grantsReportDelay = 30 * time.Second
-	// grantsReportInterval is how often it is logged again.
+	// grantsReportInterval is how often that message is repeated.
 	grantsReportInterval = 5 * time.Minute
 )
 
@@ -224,8 +228,8 @@ func (i *Informers) reportGrants(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	timeout := grantsReportDelay
 	for reported := false; ; {
-		waiting, cancel := context.WithTimeout(ctx, timeout)
-		synced := cache.WaitForCacheSync(waiting.Done(), i.grants.HasSynced)
+		waitCtx, cancel := context.WithTimeout(ctx, timeout)
+		synced := cache.WaitForCacheSync(waitCtx.Done(), i.grants.HasSynced)
 		cancel()
 		if synced {
 			if reported {
@@ -274,8 +278,8 @@ func (s *syncConditions) all() []syncCondition {
 
 // Synced reports whether every required cache is in sync. Once true it stays true.
 func (s *syncConditions) Synced() bool {
-	for _, c := range s.all() {
-		if !c.synced() {
+	for _, condition := range s.all() {
+		if !condition.synced() {
 			return false
 		}
 	}
@@ -308,12 +312,12 @@ func (s *syncConditions) WaitForSync(ctx context.Context) error {
 // error names each such resource and the missing permission.
 func (s *syncConditions) Refused() error {
 	var errs []error
-	for _, c := range s.all() {
-		if c.synced() {
+	for _, condition := range s.all() {
+		if condition.synced() {
 			continue
 		}
-		if err := c.lastError(); apierr.Denied(err) {
-			errs = append(errs, fmt.Errorf("%s: %w (%s)", c.name, err, advice(c.name, err)))
+		if err := condition.lastError(); apierr.Denied(err) {
+			errs = append(errs, fmt.Errorf("%s: %w (%s)", condition.name, err, advice(condition.name, err)))
 		}
 	}
 	return errors.Join(errs...)
@@ -322,16 +326,16 @@ func (s *syncConditions) Refused() error {
 // Missing describes each cache that is not in sync: its name, its last error, and what to do about it.
 func (s *syncConditions) Missing() []string {
 	var missing []string
-	for _, c := range s.all() {
-		if c.synced() {
+	for _, condition := range s.all() {
+		if condition.synced() {
 			continue
 		}
-		err := c.lastError()
-		line := c.name
+		err := condition.lastError()
+		line := condition.name
 		if err != nil {
 			line += ": " + err.Error()
 		}
-		missing = append(missing, line+" ("+advice(c.name, err)+")")
+		missing = append(missing, line+" ("+advice(condition.name, err)+")")
 	}
 	return missing
 }

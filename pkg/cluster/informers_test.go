@@ -260,7 +260,7 @@ func TestHandlersGetDeletedFinalStateUnknown(t *testing.T) {
 	captured := &capture{SharedIndexInformer: c.SharedIndexInformer}
 	c.SharedIndexInformer = captured
 	var gone []string
-	if _, err := register(c, asClaim, irrelevant, func(before, _ *corev1.PersistentVolumeClaim) { gone = append(gone, before.Name) }); err != nil {
+	if _, err := register(c, asClaim, isIrrelevantClaim, func(before, _ *corev1.PersistentVolumeClaim) { gone = append(gone, before.Name) }); err != nil {
 		t.Fatal(err)
 	}
 	trim := newTrimmer(testDriver, "")

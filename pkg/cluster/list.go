@@ -46,7 +46,8 @@ func Items[T any, L page](
 // errStopped means that the caller of Items has left its loop.
 var errStopped = errors.New("no more items are wanted")
 
-// yieldPage yields the items of a page. It returns the page without them, so that the pager keeps none.
+// yieldPage yields the items of a page. It returns an empty page with the same continue token, so
+// that the pager goes on without accumulating the items.
 func yieldPage[T any](answer page, yield func(*T, error) bool) (runtime.Object, error) {
 	err := meta.EachListItem(answer, func(item runtime.Object) error {
 		if !yield(any(item).(*T), nil) {

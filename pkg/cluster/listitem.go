@@ -12,7 +12,7 @@ const (
 )
 
 // decodeItem decodes one item of a protobuf list. It skips the managedFields if the cache would drop
-// them, because decoding them takes about an eighth of the CPU time of a start in a large cluster.
+// them anyway. In a large cluster, decoding them takes about an eighth of the CPU time at startup.
 func (l *listReader) decodeItem(data []byte) (protobufObject, error) {
 	if l.ignoresManagedFields != nil {
 		item := l.newItem()
@@ -24,6 +24,7 @@ func (l *listReader) decodeItem(data []byte) (protobufObject, error) {
 		}
 	}
 
+	// The cache may need the managedFields of this item, so all of it is decoded.
 	item := l.newItem()
 	return item, item.Unmarshal(data)
 }
@@ -32,7 +33,8 @@ func (l *listReader) newItem() protobufObject {
 	return l.example.DeepCopyObject().(protobufObject) //nolint:forcetypeassert // A copy has the same type.
 }
 
-// unmarshalWithoutManagedFields decodes one field at a time, which works because Unmarshal merges.
+// unmarshalWithoutManagedFields decodes an object one field at a time, and skips
+// metadata.managedFields. That works because Unmarshal adds to the fields that are already set.
 func unmarshalWithoutManagedFields(data []byte, into protobufObject) error {
 	meta := into.GetObjectMeta().(*metav1.ObjectMeta) //nolint:forcetypeassert // Built-in resources embed this type.
 	return splitFields(data, func(number protowire.Number, field []byte) error {

@@ -23,9 +23,9 @@ import (
 // These limit a page of a list whose objects are trimmed as they arrive. They protect the API
 // server and etcd, which hold the whole page in memory.
 const (
-	largePageBytes = 16 << 20
-	// largePageItems matters if the objects of a page are much larger than those of the one before.
-	largePageItems = 20_000
+	targetPageBytes = 16 << 20
+	// maxPageItems limits a page whose objects turn out much larger than those of the previous page.
+	maxPageItems = 20_000
 )
 
 // protobufObject is an object of a built-in resource.
@@ -35,37 +35,38 @@ type protobufObject interface {
 	Unmarshal(data []byte) error
 }
 
-// listReader lists a resource for a Cache, and trims each object to its stored form as it arrives. If
-// they were decoded at once, as in client-go, 5,000 volumes with their claims would take 100 MiB.
+// listReader lists a resource for a Cache, and trims each object to its stored form as it arrives.
+// client-go decodes a whole response at once, which takes 100 MiB for 5,000 volumes and their claims.
 type listReader struct {
 	client   rest.Interface
 	resource string
 	example  protobufObject
 	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
 	ignoresManagedFields func(obj any) bool
-	// canFallBack is true while a streaming list can replace this one, so that the limits of a first
-	// list apply.
+	// canFallBack is true during the first list, which a streaming list can replace if it fails.
+	// Only then do firstListTimeout and firstListJSONBytes apply.
 	canFallBack bool
 }
 
-// largePages returns the function that reads the pages of one list. The first page shows how large
-// the objects are, and the others have about largePageBytes. For each page, etcd counts all
-// remaining keys, so with small pages the time of a list grows with the square of its length.
-func (l *listReader) largePages(c *Cache) pager.ListPageFunc {
+// pageReader returns the function that reads the pages of one list. The first page shows how large
+// the objects are, and later pages are sized to about targetPageBytes. Large pages are faster,
+// because etcd counts all remaining keys for each page. With small pages, the time of a list would
+// grow with the square of its length.
+func (l *listReader) pageReader(c *Cache) pager.ListPageFunc {
 	limit := pageSize
 	return func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 		options.Limit = int64(limit)
 		page, itemBytes, err := l.list(ctx, c, options)
 		limit = pageSize
 		if itemBytes > 0 {
-			limit = min(max(largePageBytes/itemBytes, pageSize), largePageItems)
+			limit = min(max(targetPageBytes/itemBytes, pageSize), maxPageItems)
 		}
 		return page, err
 	}
 }
 
-// list returns one page of trimmed objects, and the mean encoded size of an item. That size is zero
-// if the response had to be decoded at once, which keeps the next page small.
+// list returns one page of trimmed objects, and the mean encoded size of an item. The size is zero
+// if the response wasn't in protobuf and had to be decoded at once. The next page then stays small.
 func (l *listReader) list(
 	ctx context.Context, c *Cache, options metav1.ListOptions,
 ) (list runtime.Object, itemBytes int, err error) {
@@ -86,14 +87,14 @@ func (l *listReader) list(
 	return list, itemBytes, nil
 }
 
-// readAtOnce reads a list that is not in protobuf, given the kind of its items. A proxy may respond
-// in JSON, and may leave out the kind, which client-go accepts too.
-func readAtOnce(c *Cache, body io.Reader, item schema.GroupVersionKind) (runtime.Object, error) {
+// readAtOnce reads a list that is not in protobuf, because a proxy has responded in JSON. Like
+// client-go, it accepts a list that doesn't state its kind.
+func readAtOnce(c *Cache, body io.Reader, itemKind schema.GroupVersionKind) (runtime.Object, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return nil, err
 	}
-	whole, err := scheme.Scheme.New(item.GroupVersion().WithKind(item.Kind + "List"))
+	whole, err := scheme.Scheme.New(itemKind.GroupVersion().WithKind(itemKind.Kind + "List"))
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func readAtOnce(c *Cache, body io.Reader, item schema.GroupVersionKind) (runtime
 		return nil, err
 	}
 
-	// Any JSON object, such as a proxy's error message, would pass for an empty list without a kind.
+	// Without this check, any JSON object, such as a proxy's error, would pass for an empty list.
 	hasKind := whole.GetObjectKind().GroupVersionKind().Kind != ""
 	if version, _ := meta.NewAccessor().ResourceVersion(whole); version == "" && !hasKind {
 		return nil, errors.New("the response has neither a kind nor a resource version")
@@ -109,25 +110,26 @@ func readAtOnce(c *Cache, body io.Reader, item schema.GroupVersionKind) (runtime
 	return c.trimList(whole)
 }
 
+// read decodes and trims the response to a list request. Its results are those of list.
 func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemBytes int, _ error) {
 	kinds, _, err := scheme.Scheme.ObjectKinds(l.example)
 	if err != nil {
 		return nil, 0, err
 	}
 	if !protolist.IsProtobuf(body) {
-		var whole io.Reader = body
+		var jsonBody io.Reader = body
 		if l.canFallBack {
-			whole = http.MaxBytesReader(nil, io.NopCloser(body), firstListJSONBytes)
+			jsonBody = http.MaxBytesReader(nil, io.NopCloser(body), firstListJSONBytes)
 		}
-		list, err := readAtOnce(c, whole, kinds[0])
+		list, err := readAtOnce(c, jsonBody, kinds[0])
 		return list, 0, err
 	}
 
 	list := &internalversion.List{}
-	size := 0
+	totalBytes := 0
 	count := 0
 	list.ListMeta, err = protolist.Read(body, kinds[0], func(data []byte) error {
-		size += len(data)
+		totalBytes += len(data)
 		count++
 		item, err := l.decodeItem(data)
 		if err != nil {
@@ -135,5 +137,5 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 		}
 		return c.addTrimmed(list, item)
 	})
-	return list, size / max(count, 1), err
+	return list, totalBytes / max(count, 1), err
 }

@@ -59,8 +59,8 @@ func TestPagesAreSizedInBytes(t *testing.T) {
 		padding     int
 		least, most int // the limit of the second page
 	}{
-		"tiny objects":  {runtime.ContentTypeProtobuf, 0, largePageItems, largePageItems},
-		"usual objects": {runtime.ContentTypeProtobuf, 2000, largePageBytes / 2200, largePageBytes / 2000},
+		"tiny objects":  {runtime.ContentTypeProtobuf, 0, maxPageItems, maxPageItems},
+		"usual objects": {runtime.ContentTypeProtobuf, 2000, targetPageBytes / 2200, targetPageBytes / 2000},
 		"huge objects":  {runtime.ContentTypeProtobuf, 40_000, pageSize, pageSize},
 		"JSON":          {runtime.ContentTypeJSON, 0, pageSize, pageSize},
 	} {

@@ -24,14 +24,14 @@ const anyVersion = "0"
 
 // listAll is the function that client-go's reflector calls to fill the cache without a streaming list.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
-	if list := c.firstList; list != nil {
+	if list := c.firstList; list != nil { // tryPlainList has already read the list.
 		c.firstList = nil
 		return list, nil
 	}
 
 	c.noteCannotStream()
 	list, err := c.readList(ctx, options.ResourceVersion)
-	c.awaitList(ctx, err)
+	c.awaitAfterList(ctx, err) // This blocks if the list has failed because of an outage.
 	return list, err
 }
 
@@ -41,8 +41,9 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 		return nil, err
 	}
 
-	// The reflector first asks for anyVersion, and later for nothing older than it has. If that fails,
-	// it passes an empty version to get a consistent read.
+	// The reflector first asks for anyVersion, and later for the version that it already has. If that
+	// request fails, it passes an empty version to get a consistent read. A cache may use the API
+	// server's watch cache either for all lists but the consistent ones, or only for its first list.
 	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
 	c.filter.beginList()
 	if fromWatchCache {
@@ -56,9 +57,9 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 	c.filter.endList()
 
 	if fromWatchCache && version == anyVersion {
-		c.listedAny.Store(true)
+		c.listedAnyVersion.Store(true)
 	}
-	c.granted()
+	c.noteGranted()
 	c.distrusted.Store(false)
 	c.justListed.Store(true)
 	return list, nil
@@ -79,7 +80,7 @@ func (c *Cache) listFromWatchCache(ctx context.Context, version string) (runtime
 func (c *Cache) listInPages(ctx context.Context) (runtime.Object, error) {
 	pages := pager.ListPager{PageSize: pageSize, PageFn: c.trimmedPage}
 	if c.reader != nil {
-		pages.PageFn = c.reader.largePages(c)
+		pages.PageFn = c.reader.pageReader(c)
 	}
 	list, _, err := pages.List(ctx, metav1.ListOptions{})
 	return list, err
@@ -95,19 +96,19 @@ func (c *Cache) trimmedPage(ctx context.Context, options metav1.ListOptions) (ru
 }
 
 func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
-	position, err := meta.ListAccessor(page)
+	listMeta, err := meta.ListAccessor(page)
 	if err != nil {
 		return nil, err
 	}
 	trimmed := &internalversion.List{
-		ListMeta: metav1.ListMeta{ResourceVersion: position.GetResourceVersion(), Continue: position.GetContinue()},
+		ListMeta: metav1.ListMeta{ResourceVersion: listMeta.GetResourceVersion(), Continue: listMeta.GetContinue()},
 	}
 	err = meta.EachListItemWithAlloc(page, func(item runtime.Object) error { return c.addTrimmed(trimmed, item) })
 	return trimmed, err
 }
 
 func (c *Cache) addTrimmed(list *internalversion.List, item runtime.Object) error {
-	if !c.filter.admits(item) {
+	if !c.filter.admit(item) {
 		return nil
 	}
 	stored, err := c.transform(item)
@@ -142,15 +143,15 @@ func (c *Cache) transform(obj any) (any, error) {
 	return trimmed, err
 }
 
-// reuse returns the cached entry if it is equal to trimmed, and otherwise trimmed. Without it, a new
-// list would hold a second copy of the whole cache until it is complete.
+// reuse returns the cached entry if it is equal to trimmed, and otherwise trimmed. Without this
+// reuse, a new list would hold a second copy of the whole cache until the list is complete.
 func (c *Cache) reuse(key string, trimmed any) any {
-	// Handlers take a reused entry for a resync, but a new list should retry the deletions that have
-	// failed during an outage.
+	// Handlers treat a reused entry as a resync, not as a change. A PV that should be deleted is
+	// never reused, so that a new list retries the deletions that have failed during an outage.
 	if pv, ok := trimmed.(*corev1.PersistentVolume); ok && volume.ShouldDelete(pv) {
 		return trimmed
 	}
-	// Comparing the resource versions isn't enough, because a restored etcd can use one again.
+	// Comparing the resource versions isn't enough, because a restored etcd reuses versions.
 	if cached := get(c, key); reflect.DeepEqual(cached, trimmed) {
 		return cached
 	}
@@ -170,7 +171,7 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 	if !isStreamingList && utilnet.IsConnectionRefused(err) {
 		w, err = c.resumeAfterOutage(ctx, options, err)
 	} else {
-		c.awaitServer(ctx, err)
+		c.awaitEndOfOutage(ctx, err)
 	}
 	if err != nil {
 		return nil, err
@@ -181,6 +182,7 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 // tryWatch starts a watch, unless its version is ahead of the API server, as after a restore of
 // etcd. The API server would accept such a watch and send nothing.
 func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
+	// The first watch after a list needs no check, because its version comes from that list.
 	if !c.justListed.Swap(false) {
 		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
 			return nil, err
@@ -194,9 +196,11 @@ func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch
 		return nil, err
 	}
 
-	c.granted()
-	c.watcher.Store(&w) // This comes first, so a concurrent distrust either stops w or is noticed below.
-	if options.SendInitialEvents != nil {
+	c.noteGranted()
+
+	// Store w before reading c.distrusted, so that a concurrent distrust either stops w or is seen below.
+	c.latestWatch.Store(&w)
+	if options.SendInitialEvents != nil { // A streaming list replaces the content of the cache.
 		c.distrusted.Store(false)
 	} else if c.distrusted.Load() {
 		w.Stop()

@@ -156,7 +156,7 @@ func TestCacheAheadOfTheServer(t *testing.T) {
 func TestServerIsBehindForAMoment(t *testing.T) {
 	t.Parallel()
 	for name, happens := range map[string]func(context.Context, *oldServer, *Informers){
-		"takeover":       func(ctx context.Context, _ *oldServer, i *Informers) { go i.pvs.readVersion(ctx) },
+		"takeover":       func(ctx context.Context, _ *oldServer, i *Informers) { go i.pvs.readTarget(ctx) },
 		"the watch ends": func(_ context.Context, s *oldServer, _ *Informers) { s.watcher.Stop() },
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -270,15 +270,15 @@ func TestOptionalCacheLosesItsRight(t *testing.T) {
 				s.err = apierrors.NewForbidden(PVResource(), "", errors.New("no rule"))
 				s.watcher.Stop()
 			})
-			if c.forbidden() {
+			if c.isIgnored() {
 				t.Error("the cache is ignored after a short refusal")
 			}
 			time.Sleep(time.Minute)
-			if c.forbidden() != optional {
-				t.Errorf("optional %v: ignored is %v", optional, c.forbidden())
+			if c.isIgnored() != optional {
+				t.Errorf("optional %v: ignored is %v", optional, c.isIgnored())
 			}
 			s.change(2*time.Minute, func() { s.err = nil })
-			if c.forbidden() {
+			if c.isIgnored() {
 				t.Error("the cache is ignored although the right is back")
 			}
 		})

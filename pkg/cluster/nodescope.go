@@ -16,9 +16,9 @@ func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
 		Class:          i.Class,
 		Claim:          i.Claim,
 		PV:             i.PV,
-		PVsNaming:      i.pvsNaming,
+		PVsNaming:      i.pvsWithClaimName,
 		ClaimsBySource: i.ClaimsBySource,
-		IsOwn:          trim.ownPV,
+		IsOwn:          trim.isOwnPV,
 	})
 	i.pvs.filterBy(&corev1.PersistentVolume{}, func(obj runtime.Object) bool {
 		return scope.NeedsPV(as[*corev1.PersistentVolume](obj))
@@ -28,9 +28,10 @@ func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
 	})
 }
 
-// awaitClasses delays the filtered cache of PVs until the classes have synced, or ctx ends. Until
-// then all classes would seem to be missing, and the cache would keep the PVs of all nodes.
-func (i *Informers) awaitClasses(ctx context.Context, c *Cache) {
+// awaitClassesIfNeeded blocks until the StorageClasses have synced or ctx ends, but only if c is the
+// filtered cache of PVs. The filter keeps a PV whose class is missing, so without the classes, the
+// cache would keep the PVs of all nodes.
+func (i *Informers) awaitClassesIfNeeded(ctx context.Context, c *Cache) {
 	if c != i.pvs || c.filter == nil {
 		return
 	}

@@ -31,7 +31,7 @@ func TestForbiddenOptionalCacheRarelyAsks(t *testing.T) {
 		if lists > 12 {
 			t.Errorf("%d lists in an hour, want one every five minutes", lists)
 		}
-		if c.forbidden() {
+		if c.isIgnored() {
 			t.Error("the cache is still ignored after the permission was granted")
 		}
 	})

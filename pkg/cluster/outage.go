@@ -23,14 +23,14 @@ const (
 	// firstRetry is the first step of client-go's backoff.
 	firstRetry = 800 * time.Millisecond
 	// lastTryMargin is how long before the end of shortOutage a cache makes its last try to resume.
-	// Jitter extends it to up to a second, so that the sidecars of all nodes don't try at once.
+	// Jitter extends the margin to up to a second, so that the sidecars of all nodes don't try at once.
 	lastTryMargin = 250 * time.Millisecond
 )
 
-// resumeAfterOutage resumes a watch whose connection was refused with err. If that takes longer than
-// shortOutage, it returns an error that makes the reflector list again.
+// resumeAfterOutage retries a watch whose connection was refused with err. If the outage lasts
+// longer than shortOutage, it returns an error that makes client-go's reflector list again.
 //
-// The reflector could retry by itself, but its backoff would grow meanwhile, and then delay the list.
+// The reflector could retry by itself, but its backoff would grow, and would then delay the new list.
 func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOptions, err error) (watch.Interface, error) {
 	tried := time.Now()
 	deadline := tried.Add(shortOutage)
@@ -41,16 +41,18 @@ func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOption
 	var pauseEnd time.Time
 	// An API server that is starting responds with 429 until it has filled its watch cache.
 	for pauses := 0; utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err); {
-		// Backing off as client-go does spares an overloaded API server, and spreads out the nodes. A
-		// pause that the last try has interrupted continues, so that this try doesn't delay the list.
+		// Back off as client-go does, to spare an overloaded API server and to spread out the nodes.
+		// If the last try has interrupted a pause, that pause continues instead of a new one
+		// starting. The last try therefore doesn't delay the new list.
 		if now := time.Now(); !now.Before(pauseEnd) {
 			pauseEnd = now.Add(wait.Jitter(backoff.Delay(firstRetry, shortOutage, pauses), 1))
 			pauses++
 		}
 		if tried.Before(lastTry) {
-			// A pause that went past the deadline would cause a list even if the outage ended in time.
-			untilLastTry, cancel := context.WithDeadline(ctx, lastTry)
-			c.awaitRetry(untilLastTry, err, pauseEnd)
+			// Interrupt the pause at lastTry. A pause that went past the deadline would cause a new
+			// list even if the outage had ended in time.
+			pauseCtx, cancel := context.WithDeadline(ctx, lastTry)
+			c.awaitRetry(pauseCtx, err, pauseEnd)
 			cancel()
 		} else {
 			c.awaitRetry(ctx, err, pauseEnd)
@@ -73,15 +75,16 @@ func (c *Cache) resumeAfterOutage(ctx context.Context, options metav1.ListOption
 		return w, nil
 	}
 
-	c.awaitServer(ctx, err)
+	c.awaitEndOfOutage(ctx, err)
 	return nil, err
 }
 
-// awaitRetry waits until a watch that has failed with err should be tried again, or ctx ends. That is
-// at pauseEnd, unless the cache may probe the API server instead.
+// awaitRetry blocks until a watch that has failed with err should be tried again, or ctx ends. After
+// a refused connection, a central sidecar probes the API server until it is back. In all other
+// cases, awaitRetry waits until pauseEnd.
 func (c *Cache) awaitRetry(ctx context.Context, err error, pauseEnd time.Time) {
 	if !c.fromWatchCache && utilnet.IsConnectionRefused(err) {
-		c.awaitServer(ctx, err)
+		c.awaitEndOfOutage(ctx, err)
 		return
 	}
 
@@ -92,18 +95,18 @@ func (c *Cache) awaitRetry(ctx context.Context, err error, pauseEnd time.Time) {
 	}
 }
 
-// awaitServer waits for the end of an outage, if err shows one.
-func (c *Cache) awaitServer(ctx context.Context, err error) {
-	// fromWatchCache means that every node runs this cache. It then keeps client-go's backoff, or all
-	// nodes would come back at the same moment.
+// awaitEndOfOutage blocks until the API server is back, if err shows that it is unavailable.
+func (c *Cache) awaitEndOfOutage(ctx context.Context, err error) {
+	// fromWatchCache means that every node runs this cache. That cache relies on client-go's backoff
+	// instead, or all nodes would come back at the same moment.
 	if !c.fromWatchCache {
 		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 	}
 }
 
-// awaitList is awaitServer for the error of a list. If no work can be done without the cache,
-// missing permissions count as an outage too.
-func (c *Cache) awaitList(ctx context.Context, err error) {
+// awaitAfterList is like awaitEndOfOutage, for the error of a list. If no work can be done without
+// the cache, a missing permission counts as an outage too.
+func (c *Cache) awaitAfterList(ctx context.Context, err error) {
 	if c.required && !c.fromWatchCache {
 		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 		return
@@ -115,7 +118,7 @@ func (c *Cache) awaitList(ctx context.Context, err error) {
 		}
 		return
 	}
-	c.awaitServer(ctx, err)
+	c.awaitEndOfOutage(ctx, err)
 }
 
 // ungrantedInterval is the time between two lists of an optional resource that the RBAC role omits.

@@ -37,9 +37,9 @@ type OwnerConfig struct {
 const (
 	// ownerTimeout bounds the retries of Owner.
 	ownerTimeout = time.Minute
-	// ownerRefusals limits the retries of a read after a 401 or 403, to about three seconds. An API
+	// maxOwnerDenials limits the retries of a read after a 401 or 403, to about three seconds. An API
 	// server that is starting refuses everything, and a RoleBinding may be younger than the pod.
-	ownerRefusals = 4
+	maxOwnerDenials = 4
 )
 
 // Owner returns a reference to the pod, or to the object that is Level controller references above
@@ -57,7 +57,8 @@ func Owner(ctx context.Context, cfg OwnerConfig) (*metav1.OwnerReference, error)
 	walk := &ownerWalk{cfg: cfg}
 	next := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: cfg.Pod}
 	for level := 0; ; level++ {
-		if level == cfg.Level && level > 0 { // The reference suffices, so the owner itself isn't read.
+		// A controller reference has the owner's UID, so that owner isn't read. Only the pod must be.
+		if level == cfg.Level && level > 0 {
 			return ownerReference(next.APIVersion, next.Kind, next.Name, next.UID), nil
 		}
 		object, err := walk.read(ctx, next)
@@ -100,29 +101,30 @@ func (w *ownerWalk) read(ctx context.Context, ref metav1.OwnerReference) (*metav
 	}
 
 	var object *metav1.PartialObjectMetadata
-	var last error
-	refusals := 0
+	var lastErr error
+	denials := 0
 	backoff := wait.Backoff{Steps: 10, Duration: 200 * time.Millisecond, Factor: 2, Cap: 5 * time.Second, Jitter: 0.1}
+	// The first attempt starts immediately, and each pause begins after an attempt has ended.
 	err = backoff.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) {
-		object, last = w.readOnce(ctx, gv, ref)
-		if apierr.Denied(last) {
-			refusals++
+		object, lastErr = w.readOnce(ctx, gv, ref)
+		if apierr.Denied(lastErr) {
+			denials++
 		}
-		if last == nil || permanent(last) || refusals > ownerRefusals {
-			return true, last
+		if lastErr == nil || isPermanent(lastErr) || denials > maxOwnerDenials {
+			return true, lastErr
 		}
 		klog.FromContext(ctx).Info("Cannot read owner, retrying",
-			"kind", ref.Kind, "name", ref.Name, "reason", last.Error())
+			"kind", ref.Kind, "name", ref.Name, "reason", lastErr.Error())
 		return false, nil
 	})
 
 	switch {
 	case err == nil:
 		return object, nil
-	case last == nil:
+	case lastErr == nil: // ctx has ended before any attempt failed.
 		err = context.Cause(ctx)
 	case ctx.Err() != nil:
-		err = fmt.Errorf("%w (%w)", last, context.Cause(ctx))
+		err = fmt.Errorf("%w (%w)", lastErr, context.Cause(ctx))
 	}
 	return nil, fmt.Errorf("fetch %s %s %q in namespace %q: %w", ref.APIVersion, ref.Kind, ref.Name, w.cfg.Namespace, err)
 }
@@ -153,8 +155,9 @@ func (w *ownerWalk) readOnce(
 	return object, err
 }
 
-// permanent reports whether retrying is useless. A 401 or 403 doesn't count, because permissions
-// that were applied together with the pod may not be in effect yet.
-func permanent(err error) bool {
+// isPermanent reports whether retrying is useless, because the kind isn't served or the API server
+// rejects the request. A 401 or 403 doesn't count, because permissions that were applied together
+// with the pod may not be in effect yet.
+func isPermanent(err error) bool {
 	return meta.IsNoMatchError(err) || apierr.Refused(err) && !apierr.Denied(err)
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 )
 
-// These queries find the claims that aren't Bound, mostly for rebinding, which gives a recreated
-// claim the PersistentVolume of an earlier claim with the same name. They cover the claims of all
-// drivers, because a claim names no provisioner while it waits for its first pod or its StorageClass.
+// These queries find the claims that aren't Bound, which are called waiting. They mostly serve
+// rebinding, which gives a recreated claim the PersistentVolume of an earlier claim with the same
+// name. They cover the claims of all drivers, because a claim names no provisioner while it waits
+// for its first pod or its StorageClass.
 
 // isBound reports whether an object of the claim cache is Bound.
 func isBound(obj any) bool {
@@ -41,24 +42,25 @@ func (i *Informers) WaitingClaimsOf(class string) []*corev1.PersistentVolumeClai
 }
 
 // WaitingClaimsBySource returns the claims that have this data source (see source.Key) and are not
-// Bound. A single snapshot can have thousands of Bound ones.
+// Bound. A single snapshot can have thousands of Bound claims.
 func (i *Informers) WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
 	return i.indexedClaims(waitingClaimsBySource, key)
 }
 
-// PVsOfClaimName returns this driver's PersistentVolumes of a StorageClass whose claimRef has that
-// name, with any UID, in no order. The first call builds the index, so that it costs no memory if
-// no class uses rebinding.
+// PVsOfClaimName returns this driver's PersistentVolumes of a StorageClass whose claimRef has the
+// claim's namespace and name, with any UID, in no order. The first call builds the index, so that
+// the index costs no memory if no class uses rebinding.
 func (i *Informers) PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume {
-	return slices.DeleteFunc(i.pvsNaming(claim), func(pv *corev1.PersistentVolume) bool {
+	return slices.DeleteFunc(i.pvsWithClaimName(claim), func(pv *corev1.PersistentVolume) bool {
 		return storagehelpers.GetPersistentVolumeClass(pv) != class
 	})
 }
 
-// pvsNaming is PVsOfClaimName for all classes.
-func (i *Informers) pvsNaming(claim types.NamespacedName) []*corev1.PersistentVolume {
+// pvsWithClaimName is PVsOfClaimName for all classes.
+func (i *Informers) pvsWithClaimName(claim types.NamespacedName) []*corev1.PersistentVolume {
 	i.claimNamesIndexed.Do(func() {
-		// Unlike the informer, its store accepts an index even after a stop. It refuses only a duplicate.
+		// The index is added to the store, because the informer refuses new indexes once it has
+		// stopped. The store refuses only a duplicate name.
 		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(indexers(pvsByClaimName)))
 	})
 	return find(i.pvs, pvsByClaimName, claim.String(), asPV)

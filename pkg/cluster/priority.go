@@ -11,21 +11,24 @@ import (
 )
 
 const (
-	// slowRenewal is when a renewal of the leader's Lease is assumed to be queued in the API server.
+	// slowRenewal is how long a renewal of the leader's Lease may take before it is assumed to be
+	// queued in the API server.
 	slowRenewal = 2 * time.Second
-	// Up to fewOthers concurrent requests can't be why a renewal is slow. If all renewals were slow
-	// anyway, a pause for each would leave little time for claims.
-	fewOthers = 8
-	// maxRenewalPause limits how long other requests wait. With the default flags, the attempt
-	// after a slow renewal gets two seconds. If that fails too, other requests were not the cause.
+	// fewRequests is a number of concurrent requests that is too small to slow down a renewal, so a
+	// slow renewal doesn't pause them. If all renewals were slow for another reason, a pause for
+	// each would leave little time to provision claims.
+	fewRequests = 8
+	// maxRenewalPause limits how long other requests wait. With the default flags, the attempt after a
+	// slow renewal gets two seconds. If that attempt fails too, the other requests were not the cause.
 	maxRenewalPause = 6 * time.Second
 )
 
-// renewalPriority is HTTP middleware that pauses all other requests to the API server while the
-// renewal of the leader's Lease is refused with 429, or is slow while many of them are running.
+// renewalPriority is HTTP middleware that pauses all other requests to the API server when a renewal
+// of the leader's Lease is refused with 429, or is slow while many other requests are running.
 //
-// API Priority and Fairness treats the requests of a service account as one flow. If that has few
-// seats, the workers would occupy all of them during a burst, and the process would lose its Lease.
+// API Priority and Fairness treats all requests of a service account as one flow. If that flow may
+// run only a few requests at once, the workers would crowd out the renewal during a burst, and the
+// process would lose its Lease.
 type renewalPriority struct {
 	mu sync.Mutex
 	// resumed is closed at the end of the pause. It stays set until a renewal gets a response other
@@ -33,26 +36,26 @@ type renewalPriority struct {
 	resumed <-chan struct{}
 	resume  context.CancelFunc
 
-	// others counts the other requests that are waiting for their response.
-	others atomic.Int32
+	// otherRequests counts the other requests that are waiting for their response.
+	otherRequests atomic.Int32
 }
 
-// renew sends a request of leader election.
+// renew sends a request of leader election. Only an update of the Lease can start or end a pause.
 func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPut {
 		return next.RoundTrip(r)
 	}
 
-	paused := make(chan struct{})
-	slow := time.AfterFunc(slowRenewal, func() {
-		defer close(paused)
-		if p.others.Load() > fewOthers {
+	timerFinished := make(chan struct{})
+	slowTimer := time.AfterFunc(slowRenewal, func() {
+		defer close(timerFinished)
+		if p.otherRequests.Load() > fewRequests {
 			p.pause()
 		}
 	})
 	response, err := next.RoundTrip(r)
-	if !slow.Stop() {
-		<-paused
+	if !slowTimer.Stop() {
+		<-timerFinished // The timer has fired. Its pause must not begin after the reset below.
 	}
 
 	switch {
@@ -68,7 +71,7 @@ func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.
 	return response, err
 }
 
-// yield sends any other request, after waiting for the end of a pause.
+// yield sends a request that isn't part of leader election. During a pause, it first waits.
 func (p *renewalPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
 	resumed := p.resumed
@@ -80,8 +83,9 @@ func (p *renewalPriority) yield(next http.RoundTripper, r *http.Request) (*http.
 			return nil, context.Cause(r.Context())
 		}
 	}
-	p.others.Add(1)
-	defer p.others.Add(-1)
+
+	p.otherRequests.Add(1)
+	defer p.otherRequests.Add(-1)
 	return next.RoundTrip(r)
 }
 
@@ -90,8 +94,8 @@ func (p *renewalPriority) pause() {
 	defer p.mu.Unlock()
 	if p.resumed == nil {
 		//nolint:forbidigo // The pause outlasts the request that starts it.
-		pause, cancel := context.WithTimeout(context.Background(), maxRenewalPause)
-		p.resumed = pause.Done()
+		pauseCtx, cancel := context.WithTimeout(context.Background(), maxRenewalPause)
+		p.resumed = pauseCtx.Done()
 		p.resume = cancel
 	}
 }
@@ -108,78 +112,81 @@ func (p *renewalPriority) reset() {
 const (
 	// burstRequests is how many concurrent writes for claims start a burst, during which events wait.
 	burstRequests = 4
-	// claimsHeadStart is how long events wait at the start of a burst. It covers a few hundred claims.
+	// claimsHeadStart is how long events wait at the start of a burst. That is enough time to
+	// provision a few hundred claims.
 	claimsHeadStart = 2 * time.Second
-	// maxEventYield is how long each event waits after that. The writers of events then send about as
-	// many as the default rate limit allows.
+	// maxEventYield is how long each event waits later in the burst. Events are then sent at about
+	// the default rate limit.
 	maxEventYield = 300 * time.Millisecond
-	// yieldedWrites makes an event wait for as long as this many writes take, while more than fewOthers
-	// are running. If the API server is slow, the event would occupy the seat of one of them for long.
+	// yieldedWrites extends that wait to the duration of this many writes, while more than fewRequests
+	// writes are running. On a slow API server, an event would hold up a write for a long time.
 	yieldedWrites = 5
-	// maxSlowEventYield limits that wait.
+	// maxSlowEventYield limits the extended wait.
 	maxSlowEventYield = 10 * time.Second
 )
 
-// claimPriority speeds up a burst of new claims. It suspends the batching of responses, and delays
-// events, which are half of the writes for a new volume and would occupy the API server meanwhile.
+// claimPriority is HTTP middleware that speeds up a burst of new claims. It suspends the batching of
+// responses (see package readbatch), and delays Kubernetes events. Events are half of the writes for
+// a new volume, so they would keep the API server busy during the burst.
 type claimPriority struct {
 	batcher *readbatch.Batcher
 
-	mu       sync.Mutex
-	inFlight int
-	// took is the duration of the last write.
-	took time.Duration
-	// began is when the burst began.
-	began time.Time
-	// calm is closed at the end of the burst. It is nil between bursts.
-	calm chan struct{}
+	mu sync.Mutex
+	// inFlight counts the running creates and updates.
+	inFlight          int
+	lastWriteDuration time.Duration
+	burstStart        time.Time
+	// burstEnded is closed at the end of the burst. It is nil between bursts.
+	burstEnded chan struct{}
 }
 
-// send sends a request of the Core or Operations client. Only creates and updates get priority, because a
-// claim waits for those of its Lease and PersistentVolume. Deletions use get, patch and delete.
+// send sends a request of the Core or Operations client. Only creates and updates get priority,
+// because a new claim waits until its Lease and its PersistentVolume are written. Deleting a volume
+// uses only get, patch and delete.
 func (p *claimPriority) send(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPost && r.Method != http.MethodPut {
 		return next.RoundTrip(r)
 	}
+
 	resume := p.batcher.Suspend()
 	defer resume()
-	p.begin()
-	defer p.end(time.Now())
+	p.beginWrite()
+	defer p.endWrite(time.Now())
 	return next.RoundTrip(r)
 }
 
-func (p *claimPriority) begin() {
+func (p *claimPriority) beginWrite() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.inFlight++; p.calm == nil && p.inFlight >= burstRequests {
-		p.began = time.Now()
-		p.calm = make(chan struct{})
+	if p.inFlight++; p.burstEnded == nil && p.inFlight >= burstRequests {
+		p.burstStart = time.Now()
+		p.burstEnded = make(chan struct{})
 	}
 }
 
-func (p *claimPriority) end(sent time.Time) {
+func (p *claimPriority) endWrite(sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.took = time.Since(sent)
-	if p.inFlight--; p.calm != nil && p.inFlight == 0 {
-		close(p.calm)
-		p.calm = nil
+	p.lastWriteDuration = time.Since(sent)
+	if p.inFlight--; p.burstEnded != nil && p.inFlight == 0 {
+		close(p.burstEnded)
+		p.burstEnded = nil
 	}
 }
 
 // yield sends an event. During a burst, it first waits a limited time for the burst to end.
 func (p *claimPriority) yield(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	p.mu.Lock()
-	calm := p.calm
-	wait := max(claimsHeadStart-time.Since(p.began), maxEventYield)
-	if p.inFlight > fewOthers {
-		wait = max(wait, min(yieldedWrites*p.took, maxSlowEventYield))
+	burstEnded := p.burstEnded
+	wait := max(claimsHeadStart-time.Since(p.burstStart), maxEventYield)
+	if p.inFlight > fewRequests {
+		wait = max(wait, min(yieldedWrites*p.lastWriteDuration, maxSlowEventYield))
 	}
 	p.mu.Unlock()
 
-	if calm != nil {
+	if burstEnded != nil {
 		select {
-		case <-calm:
+		case <-burstEnded:
 		case <-time.After(wait):
 		case <-r.Context().Done():
 			return nil, context.Cause(r.Context())

@@ -60,7 +60,7 @@ func TestCachesActAsIfTheyHeldPlainObjects(t *testing.T) {
 					claims.check(t, plainClaims, isRelevant)
 					claimChanges.check(t, plainClaims, isRelevant)
 					waitingClaims.check(t, plainClaims, isWaiting)
-					pvs.check(t, plainPVs, newTrimmer(testDriver, "").ownPV)
+					pvs.check(t, plainPVs, newTrimmer(testDriver, "").isOwnPV)
 					attachments.check(t, c.attachments.all(), func(*storagev1.VolumeAttachment) bool { return true })
 				}
 
@@ -175,7 +175,7 @@ func (c *randomCluster) plainClaims(t *testing.T) (plain []*corev1.PersistentVol
 
 // plainPVs returns those of this driver.
 func (c *randomCluster) plainPVs() (plain []*corev1.PersistentVolume) {
-	for _, pv := range where(c.pvs.all(), newTrimmer(testDriver, "").ownPV) {
+	for _, pv := range where(c.pvs.all(), newTrimmer(testDriver, "").isOwnPV) {
 		plain = append(plain, trimmedPV(pv))
 	}
 	return plain

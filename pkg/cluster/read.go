@@ -13,16 +13,18 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 )
 
-// Claim returns a PVC from the informer cache, or nil. To save memory, one that is Bound or belongs
-// to another driver has only its name, UID, deletion timestamp, provisioner and class annotations,
-// this program's finalizers, class, size, volume mode, data sources, volume name and phase. If it
-// isn't Bound, it also has the few fields that decide whether it gets an earlier claim's volume.
+// Claim returns a PVC from the informer cache, or nil. To save memory, a PVC that is Bound or
+// belongs to another driver has only its name, UID, deletion timestamp, provisioner and class
+// annotations, this program's finalizers, class, size, volume mode, data sources, volume name and
+// phase. Another driver's PVC that isn't Bound also has the few fields that decide whether it gets
+// the volume of an earlier PVC with the same name.
 func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim {
 	return asClaim(get(i.claims, namespace+"/"+name))
 }
 
-// ClaimByUID returns the claim with this UID, or nil. It finds a claim of another driver only if that is
-// being deleted, has a data source or a finalizer of this program, or waits for a volume that it names.
+// ClaimByUID returns the claim with this UID, or nil. It finds a claim of another driver only if
+// that claim is being deleted, has a data source or a finalizer of this program, or names a volume
+// to which it isn't Bound yet.
 func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
 	return cmp.Or(find(i.claims, claimsByUID, string(uid), asClaim)...)
 }
@@ -36,18 +38,18 @@ func (i *Informers) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
 // ClaimsAskingFor returns the claims that name the PersistentVolume in spec.volumeName but aren't
 // Bound, sorted by namespace and name.
 func (i *Informers) ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim {
-	return i.indexedClaims(claimsByAskedVolume, pvName)
+	return i.indexedClaims(claimsByVolumeName, pvName)
 }
 
-func (i *Informers) indexedClaims(x index, value string) []*corev1.PersistentVolumeClaim {
-	claims := find(i.claims, x, value, asClaim)
+func (i *Informers) indexedClaims(idx index, value string) []*corev1.PersistentVolumeClaim {
+	claims := find(i.claims, idx, value, asClaim)
 	slices.SortFunc(claims, func(a, b *corev1.PersistentVolumeClaim) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
 	return claims
 }
 
-// UnboundClaims scans all claims, and returns this driver's that have no volume, oldest first.
+// UnboundClaims scans the cache, and returns this driver's claims that have no volume, oldest first.
 func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 	var claims []*corev1.PersistentVolumeClaim
 	for _, obj := range i.claims.GetIndexer().List() {
@@ -63,9 +65,9 @@ func (i *Informers) UnboundClaims() []*corev1.PersistentVolumeClaim {
 	return claims
 }
 
-// PV returns a PersistentVolume, or nil if the cache doesn't have it. A volume of this driver has only
-// the fields that its deletion needs. One of another driver has only its name, UID, phase, driver and
-// claimRef. A hand-written one with an nfs source also has its server, path and reclaim policy.
+// PV returns a PersistentVolume, or nil if the cache doesn't have it. A PV of this driver has only
+// the fields that its deletion needs. A PV of another driver has only its name, UID, phase, driver
+// and claimRef. A hand-written PV with an nfs source also has its server, path and reclaim policy.
 func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i.pvs, name)) }
 
 // PVsByHandle returns the PersistentVolumes with this volume handle (see InformersConfig.Handle),
@@ -123,7 +125,7 @@ func (i *Informers) Classes() []*storagev1.StorageClass {
 // AttachmentsOf returns the VolumeAttachments of a PersistentVolume in no order, or nil if they
 // aren't watched. They have only their name, UID, deletion timestamp, attacher, node and volume.
 func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
-	if i.attachments == nil || i.attachments.forbidden() {
+	if i.attachments == nil || i.attachments.isIgnored() {
 		return nil
 	}
 	return find(i.attachments, attachmentsByVolume, pvName, asAttachment)
@@ -154,18 +156,20 @@ func get(c *Cache, key string) any {
 // is nil). It must not block or change the objects. Calls of one handler don't overlap.
 type Handler[T any] func(old, new T) //nolint:predeclared // The names are client-go's.
 
-// OnClaim registers a handler for claims. It skips the claims of other drivers that ClaimByUID finds
-// neither before nor after a change. synced reports whether the handler has seen the initial list.
+// OnClaim registers a handler for claims. The handler isn't called for another driver's claim,
+// unless ClaimByUID finds that claim before or after the change. synced reports whether the handler
+// has seen the initial list.
 func (i *Informers) OnClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
-	return register(i.claims, asClaim, irrelevant, handler)
+	return register(i.claims, asClaim, isIrrelevantClaim, handler)
 }
 
 // OnClaimChange is like OnClaim, but skips the initial list, which takes long in a large cluster.
 func (i *Informers) OnClaimChange(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
-	return addHandler(i.claims, withoutInitialList{handlerFuncs(asClaim, irrelevant, handler)})
+	return addHandler(i.claims, withoutInitialList{handlerFuncs(asClaim, isIrrelevantClaim, handler)})
 }
 
-// OnPV is like OnClaim for PersistentVolumes. It skips those that are and were another driver's.
+// OnPV is like OnClaim for PersistentVolumes. It skips a PV that belongs to another driver both
+// before and after the change.
 func (i *Informers) OnPV(handler Handler[*corev1.PersistentVolume]) (synced func() bool, err error) {
 	return register(i.pvs, asPV, isForeignPV, handler)
 }
@@ -213,9 +217,9 @@ func (h withoutInitialList) OnAdd(obj any, isInInitialList bool) {
 	}
 }
 
-// handlerFuncs adapts handler to client-go. If ignore is set, objects that it matches both before
-// and after a change are skipped. The zero value of T stands for no object, so convert must not
-// return it for an object of the cache.
+// handlerFuncs adapts handler to client-go. ignore may be nil. If it returns true for an object both
+// before and after a change, handler isn't called. The zero value of T stands for no object, so
+// convert must not return that value for an object of the cache.
 func handlerFuncs[T comparable](
 	convert func(any) T, ignore func(any) bool, handler Handler[T],
 ) cache.ResourceEventHandlerFuncs {
@@ -241,7 +245,7 @@ func handlerFuncs[T comparable](
 			}
 		},
 		DeleteFunc: func(obj any) {
-			// The watch missed the deletion.
+			// If the watch has missed the deletion, client-go wraps the last known state of the object.
 			if unknown, ok := obj.(cache.DeletedFinalStateUnknown); ok {
 				obj = unknown.Obj
 			}

@@ -13,8 +13,9 @@ import (
 // bodyLevel is the verbosity from which client-go logs response bodies.
 const bodyLevel = 8
 
-// GetSecret reads a Secret from the API server, and keeps the response out of the log at any verbosity.
-// client-go logs response bodies with the context's logger, so it gets one that discards them.
+// GetSecret reads a Secret from the API server, and keeps the response out of the log at any
+// verbosity. client-go logs response bodies with the context's logger, so the request gets a logger
+// that discards them.
 func GetSecret(ctx context.Context, client kubernetes.Interface, namespace, name string) (*corev1.Secret, error) {
 	return client.CoreV1().Secrets(namespace).Get(withoutBodies(ctx), name, metav1.GetOptions{})
 }

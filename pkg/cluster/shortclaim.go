@@ -23,7 +23,7 @@ type shortClaim struct {
 	resourceVersion string
 	volumeName      string
 
-	// own means that the claim is this driver's; see ownClaim.
+	// own means that the claim is this driver's; see isOwnClaim.
 	own bool
 
 	*claimShape
@@ -33,7 +33,7 @@ type shortClaim struct {
 	pending *pendingClaim
 }
 
-// claimShape has the fields that are equal in many claims. Those claims share it, so it is immutable.
+// claimShape has the fields that are equal in many claims. It is shared, and must not be changed.
 type claimShape struct {
 	annotations map[string]string
 	class       *string
@@ -60,11 +60,12 @@ func (k claimShapeKey) size() int {
 		len(k.class) + len(k.mode) + len(k.request) + len(k.phase)
 }
 
-// maxNameBytes is the length of the longest object name. Annotation values are shortened to save
-// memory, and one that was too long to name an object still names none afterwards.
+// maxNameBytes is the length of the longest object name. Longer annotation and label values are
+// shortened to save memory. A shortened value still doesn't match the name of any object.
 const maxNameBytes = 253
 
-// claimExtra has fields that most claims do not have. The protection of clone sources needs them.
+// claimExtra has fields that most claims leave empty. They are needed to keep the source of a clone
+// from being deleted while it is copied.
 type claimExtra struct {
 	deletion *metav1.Time
 	// finalizers has only the finalizers of this program.
@@ -79,14 +80,14 @@ type claimExtra struct {
 const absent = "\x00"
 
 func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
-	s := &shortClaim{
+	short := &shortClaim{
 		namespace:       t.shared(claim.Namespace),
 		name:            claim.Name,
 		uid:             sharedSuffix(string(claim.UID), claim.Spec.VolumeName),
 		resourceVersion: claim.ResourceVersion,
 		volumeName:      claim.Spec.VolumeName,
 		claimShape:      t.shape(claim),
-		pending:         pendingOf(claim),
+		pending:         newPendingClaim(claim),
 	}
 
 	extra := claimExtra{
@@ -101,9 +102,9 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 	}
 	if extra.deletion != nil || extra.dataSource != nil || extra.dataSourceRef != nil || extra.finalizers != nil {
 		extra.sourceKey = source.Key(claim)
-		s.extra = new(extra)
+		short.extra = new(extra)
 	}
-	return s
+	return short
 }
 
 func (s *shortClaim) sourceKey() string {
@@ -113,6 +114,7 @@ func (s *shortClaim) sourceKey() string {
 	return s.extra.sourceKey
 }
 
+// shape returns the claimShape that the claim shares with all claims that have equal fields.
 func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
 	annotation := func(key string) string {
 		if value, ok := claim.Annotations[key]; ok {
@@ -135,7 +137,7 @@ func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
 	if requested {
 		key.request = request.String()
 	}
-	return t.shapes.get(key, func() *claimShape { return key.shape(request) })
+	return t.sharedShapes.get(key, func() *claimShape { return key.newShape(request) })
 }
 
 func orAbsent[S ~string](value *S) S {
@@ -145,7 +147,7 @@ func orAbsent[S ~string](value *S) S {
 	return *value
 }
 
-func (k claimShapeKey) shape(request resource.Quantity) *claimShape {
+func (k claimShapeKey) newShape(request resource.Quantity) *claimShape {
 	shape := &claimShape{
 		annotations: map[string]string{},
 		phase:       corev1.PersistentVolumeClaimPhase(k.phase),
@@ -183,7 +185,7 @@ func (s *shortClaim) GetObjectMeta() metav1.Object {
 	}
 }
 
-// claim converts back to a PersistentVolumeClaim, whose maps and pointers are shared.
+// claim converts s back to a PersistentVolumeClaim, whose maps and pointers are shared and read-only.
 func (s *shortClaim) claim() *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
@@ -224,8 +226,8 @@ type pendingClaim struct {
 	controller  *metav1.OwnerReference
 }
 
-// pendingOf returns nil for a claim that is Bound.
-func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
+// newPendingClaim returns nil for a claim that is Bound.
+func newPendingClaim(claim *corev1.PersistentVolumeClaim) *pendingClaim {
 	if rebind.IsBound(claim) {
 		return nil
 	}
@@ -239,7 +241,7 @@ func pendingOf(claim *corev1.PersistentVolumeClaim) *pendingClaim {
 	}
 }
 
-// shortEntries returns the entries of m with these keys and shortened values, or nil if there are none.
+// shortEntries returns the entries of m for these keys, or nil if there are none. It shortens values.
 func shortEntries(m map[string]string, keys []string) (kept map[string]string) {
 	for _, key := range keys {
 		if value, ok := m[key]; ok {

@@ -12,19 +12,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. One of
-// this driver stays almost complete until it is provisioned. Any other becomes a shortClaim.
+// claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. A claim
+// of this driver stays almost complete until it is provisioned. Any other claim becomes a shortClaim.
 func (t *trimmer) claim(obj any) (any, error) {
 	claim, ok := obj.(*corev1.PersistentVolumeClaim)
 	if !ok {
 		return obj, nil // It is already trimmed, or a cache.DeletedFinalStateUnknown.
 	}
 
-	own := t.ownClaim(claim)
-	if own && !provisioned(claim) {
+	own := t.isOwnClaim(claim)
+	if own && !isProvisioned(claim) {
 		kept := *claim
 		kept.Namespace = t.shared(claim.Namespace)
-		kept.ManagedFields = selection(claim)
+		kept.ManagedFields = nodeSelectionEntry(claim)
 		kept.Status.Conditions = nil
 		if !t.lastApplied {
 			dropLastApplied(kept.Annotations)
@@ -38,26 +38,26 @@ func (t *trimmer) claim(obj any) (any, error) {
 }
 
 // ignoresManagedFields reports whether the trimmer drops the managedFields of obj without reading
-// them. It needs them only to learn when the node of a pending claim was selected.
+// them. The trimmer reads them only to learn when the node of a pending claim was selected.
 func ignoresManagedFields(obj any) bool {
 	claim, isClaim := obj.(*corev1.PersistentVolumeClaim)
-	return !isClaim || provisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
+	return !isClaim || isProvisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
 }
 
-// provisioned reports whether a claim is Bound, and has neither the provisioning-in-progress
-// annotation nor that finalizer. A pre-release of this program set those, and they must be removed.
-func provisioned(claim *corev1.PersistentVolumeClaim) bool {
-	_, marked := claim.Annotations[wellknown.AnnProvisioningInProgress]
-	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !marked &&
+// isProvisioned reports whether a claim is Bound and needs no more work. A pre-release of this program
+// set a provisioning-in-progress annotation and finalizer, and either one must still be removed.
+func isProvisioned(claim *corev1.PersistentVolumeClaim) bool {
+	_, annotated := claim.Annotations[wellknown.AnnProvisioningInProgress]
+	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !annotated &&
 		!slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
-// ownClaim reports whether this driver may have to work on a claim, because an annotation names the
+// isOwnClaim reports whether this driver may have to work on a claim, because an annotation names the
 // driver, or the claim has the obsolete provisioning-in-progress finalizer.
-func (t *trimmer) ownClaim(claim *corev1.PersistentVolumeClaim) bool {
-	return t.ours(claim.Annotations[wellknown.AnnStorageProvisioner]) ||
-		t.ours(claim.Annotations[wellknown.AnnBetaStorageProvisioner]) ||
-		t.ours(claim.Annotations[wellknown.AnnMigratedTo]) ||
+func (t *trimmer) isOwnClaim(claim *corev1.PersistentVolumeClaim) bool {
+	return t.isOwnName(claim.Annotations[wellknown.AnnStorageProvisioner]) ||
+		t.isOwnName(claim.Annotations[wellknown.AnnBetaStorageProvisioner]) ||
+		t.isOwnName(claim.Annotations[wellknown.AnnMigratedTo]) ||
 		slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
@@ -72,17 +72,18 @@ func asClaim(obj any) *corev1.PersistentVolumeClaim {
 	return nil
 }
 
-// irrelevant reports whether obj is a claim of another driver that no controller needs. Such a claim
-// isn't being deleted, has no data source or finalizer of this program, and asks for no volume by name.
-func irrelevant(obj any) bool {
+// isIrrelevantClaim reports whether obj is a claim of another driver that no controller needs. That
+// is the case if the claim isn't being deleted, has neither a data source nor a finalizer of this
+// program, and doesn't ask for a volume by name.
+func isIrrelevantClaim(obj any) bool {
 	short, ok := obj.(*shortClaim)
-	return ok && short.extra == nil && !short.own && askedVolume(obj) == ""
+	return ok && short.extra == nil && !short.own && requestedVolume(obj) == ""
 }
 
-// askedVolume returns the spec.volumeName of a cached claim that isn't Bound, or "" for anything else.
-func askedVolume(obj any) string {
+// requestedVolume returns the spec.volumeName of a cached claim that isn't Bound, and otherwise "".
+func requestedVolume(obj any) string {
 	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
-		return "" // This spares the conversion for nearly all claims.
+		return "" // Nearly all claims end here, which saves converting them.
 	}
 	if claim := asClaim(obj); claim != nil && guard.AsksByName(claim) {
 		return claim.Spec.VolumeName
@@ -92,34 +93,35 @@ func askedVolume(obj any) string {
 
 var selectedNodeField = []byte(`"f:` + wellknown.AnnSelectedNode + `"`)
 
-// selection reduces the managedFields of a claim to one entry with the time at which its node was
-// selected, which no other field records. It returns nil if no node is selected or the time is
-// unknown. Given its own result, it returns the same.
-func selection(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry {
+// nodeSelectionEntry reduces the managedFields of a claim to one entry with the time at which the
+// claim's node was selected. No other field records that time. The result is nil if no node is
+// selected or the time is unknown. Reducing the managedFields a second time doesn't change them.
+func nodeSelectionEntry(claim *corev1.PersistentVolumeClaim) []metav1.ManagedFieldsEntry {
 	if claim.Annotations[wellknown.AnnSelectedNode] == "" {
 		return nil
 	}
 
-	var first *metav1.Time
+	var earliest *metav1.Time
 	for _, entry := range claim.ManagedFields {
-		// An entry without fields is a result of selection.
+		// Skip the entries that don't own the annotation. An entry without fields counts, because it
+		// is an earlier result of this function.
 		if entry.FieldsV1 != nil && !bytes.Contains(entry.FieldsV1.GetRawBytes(), selectedNodeField) {
 			continue
 		}
-		if entry.Time != nil && (first == nil || entry.Time.Before(first)) {
-			first = entry.Time
+		if entry.Time != nil && (earliest == nil || entry.Time.Before(earliest)) {
+			earliest = entry.Time
 		}
 	}
-	if first == nil {
+	if earliest == nil {
 		return nil
 	}
-	return []metav1.ManagedFieldsEntry{{Time: first}}
+	return []metav1.ManagedFieldsEntry{{Time: earliest}}
 }
 
 // NodeSelected returns when the node of a claim was selected, according to its managedFields. It
 // returns the zero time if no node is selected or the time isn't recorded.
 func NodeSelected(claim *corev1.PersistentVolumeClaim) time.Time {
-	if kept := selection(claim); len(kept) > 0 {
+	if kept := nodeSelectionEntry(claim); len(kept) > 0 {
 		return kept[0].Time.Time
 	}
 	return time.Time{}

@@ -14,14 +14,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// pv is the informer transform that shrinks a PersistentVolume before it is cached. A volume of this
-// driver keeps what its deletion needs, usually as a boundPV. Those of other drivers keep very little.
+// pv is the informer transform that shrinks a PersistentVolume before it is cached. A PV of this driver
+// keeps what its deletion needs, usually as a boundPV. A PV of another driver keeps very little.
 func (t *trimmer) pv(obj any) (any, error) {
 	pv, ok := obj.(*corev1.PersistentVolume)
 	if !ok {
-		return obj, nil
+		return obj, nil // It is already trimmed, or a cache.DeletedFinalStateUnknown.
 	}
-	if !t.ownPV(pv) {
+	if !t.isOwnPV(pv) {
 		if directory.IsStaticNFS(pv) {
 			return t.staticNFSPV(pv), nil
 		}
@@ -39,8 +39,9 @@ func (t *trimmer) pv(obj any) (any, error) {
 	return kept, nil
 }
 
-// trimmedPV returns a PersistentVolume of this driver with the fields that its deletion needs. A
-// clone reads its source from the API server. The result takes over the maps of pv.
+// trimmedPV returns a PersistentVolume of this driver with only the fields that its deletion needs.
+// Cloning needs more, but reads its source from the API server. trimmedPV deletes entries from the
+// maps of pv, and the result shares those maps.
 func trimmedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	kept := *pv
 	kept.ManagedFields = nil
@@ -50,7 +51,7 @@ func trimmedPV(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 		return &kept
 	}
 
-	// The attributes that remain tell who has created the volume, and where its directory is.
+	// Keep only the attributes that name the volume's creator and its directory.
 	hasDirectory := directory.OfPV(pv).Path != ""
 	maps.DeleteFunc(csi.VolumeAttributes, func(key, _ string) bool {
 		namesDirectory := hasDirectory && directory.ReadsAttribute(key)
@@ -108,22 +109,24 @@ func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
 	}
 }
 
-// neededAnnotations are the annotations that a CSI volume keeps in the cache. They are those that
-// the checks before a deletion read, and the following.
+// neededAnnotations are the annotations that a CSI volume keeps in the cache. guard.Annotations
+// returns those that the checks before a deletion read.
 var neededAnnotations = append(guard.Annotations(),
 	// These name the Secret for DeleteVolume.
 	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
-	// This tells a volume that Kubernetes has chosen from one that was rebound to a recreated claim.
+	// This distinguishes a volume that Kubernetes has bound from one that the sidecar has given to a
+	// recreated claim.
 	storagehelpers.AnnBoundByController,
-	// This marks a vcluster copy of a PV, for which the advice to set Retain would be harmful.
+	// This marks a PV that vcluster has copied from its host. Advice to set Retain would be harmful.
 	retention.AnnHostPV)
 
-// ownPV reports whether a PersistentVolume matters to this driver, which may have to delete or
-// clone it. One that another provisioner created for this driver is only cloned. One that an
-// administrator created for a volume of the in-tree plugin may prevent a deletion.
-func (t *trimmer) ownPV(pv *corev1.PersistentVolume) bool {
-	return (pv.Spec.CSI != nil && t.ours(pv.Spec.CSI.Driver)) ||
-		t.ours(pv.Annotations[wellknown.AnnProvisionedBy]) || t.ours(pv.Annotations[wellknown.AnnMigratedTo]) ||
+// isOwnPV reports whether a PersistentVolume matters to this driver, which may have to delete or clone
+// it. That includes a PV that another provisioner created for this driver, which is only cloned. It
+// also includes a hand-written PV for a volume of the in-tree plugin, which may prevent a deletion.
+func (t *trimmer) isOwnPV(pv *corev1.PersistentVolume) bool {
+	return (pv.Spec.CSI != nil && t.isOwnName(pv.Spec.CSI.Driver)) ||
+		t.isOwnName(pv.Annotations[wellknown.AnnProvisionedBy]) ||
+		t.isOwnName(pv.Annotations[wellknown.AnnMigratedTo]) ||
 		t.handle(pv) != ""
 }
 

@@ -229,7 +229,7 @@ func TestTrimOwnBoundClaim(t *testing.T) {
 	if _, short := got.(*shortClaim); !short {
 		t.Errorf("kept as %T, want a short claim", got)
 	}
-	if irrelevant(got) {
+	if isIrrelevantClaim(got) {
 		t.Error("nobody would be told of its changes")
 	}
 	if uid := claimsByUID.valueOf(got); uid != "a1b2" {
@@ -389,8 +389,8 @@ func TestLongAnnotationsOfOthersAreCut(t *testing.T) {
 			t.Errorf("%d bytes of %s are kept, want %d", len(value), key, maxNameBytes)
 		}
 	}
-	if len(short.Annotations) != 2 || len(trim.shapes.values) != 1 {
-		t.Errorf("%d annotations and %d shapes are kept, want 2 and 1", len(short.Annotations), len(trim.shapes.values))
+	if len(short.Annotations) != 2 || len(trim.sharedShapes.values) != 1 {
+		t.Errorf("%d annotations and %d shapes are kept, want 2 and 1", len(short.Annotations), len(trim.sharedShapes.values))
 	}
 }
 

@@ -23,9 +23,10 @@ var ErrGone = errors.New("it is gone")
 // conflictBackoff is the backoff of updates and patches after a conflict.
 var conflictBackoff = wait.Backoff{Steps: 5, Duration: 10 * time.Millisecond, Factor: 3, Jitter: 0.2}
 
-// UpdateClaim reads a claim from the API server, checks its UID unless uid is empty, calls change,
-// and writes and returns the result. change returns false if no update is needed. After a conflict,
-// it starts again, up to four times. The error wraps either ErrGone or the API server's error.
+// UpdateClaim reads a claim from the API server, passes it to change, and writes and returns the
+// result. change returns false if no update is needed. Unless uid is empty, the claim must have that
+// UID. After a conflict, UpdateClaim starts again, up to four times. The error wraps either ErrGone
+// or the API server's error.
 func UpdateClaim(ctx context.Context, client kubernetes.Interface, ref types.NamespacedName, uid types.UID,
 	change func(*corev1.PersistentVolumeClaim) bool,
 ) (*corev1.PersistentVolumeClaim, error) {

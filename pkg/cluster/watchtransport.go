@@ -31,12 +31,13 @@ func adaptWatches(next http.RoundTripper, r *http.Request) (*http.Response, erro
 // that connection has failed. The http2 package doesn't export it.
 const closedAfterFailedWrite = "http2: client connection force closed"
 
-// resumableBody ends a watch in the same way whether a read or a write was the first to notice that
-// the API server has closed the connection. In a busy process it is often a write, and client-go
-// would then list again instead of resuming the watch.
+// resumableBody is the response body of a watch. When the API server closes the connection, either a
+// read or a write notices it first, and in a busy process it is often a write. client-go resumes the
+// watch after the read's error, but lists again after the write's error. So resumableBody replaces
+// the write's error with the read's.
 //
-// A connection that is dropped because it has been silent keeps its error, because detecting that
-// takes longer than the outage after which a cache must list again (shortOutage).
+// If a connection is dropped because it has been silent, its error isn't replaced. Detecting silence
+// takes longer than shortOutage, and after an outage of that length a cache must list again.
 type resumableBody struct{ io.ReadCloser }
 
 // Read implements io.Reader.

@@ -12,8 +12,9 @@ import (
 const maxWrites = 64
 
 // writeLimiter limits concurrent writes to maxWrites, and to fewer while API Priority and Fairness
-// responds with 429. A 429 halves the limit, and each full round of accepted writes adds one. client-go
-// retries the refused writes. Reads and watches aren't limited. It is safe for concurrent use.
+// responds with 429. A 429 halves the limit. The limit grows by one each time that as many writes as
+// the limit have been accepted. client-go retries the refused writes. Reads and watches aren't
+// limited. It is safe for concurrent use.
 type writeLimiter struct {
 	next http.RoundTripper
 	// tokens has a token for each write that may start.
@@ -51,39 +52,39 @@ func (l *writeLimiter) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 
 	l.mu.Lock()
-	halvings := l.halvings
+	halvingsBefore := l.halvings
 	l.mu.Unlock()
 	response, err := l.next.RoundTrip(r)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil {
-		l.adjust(halvings, response.StatusCode == http.StatusTooManyRequests)
+		l.adjust(halvingsBefore, response.StatusCode == http.StatusTooManyRequests)
 	}
 	l.release()
 	return response, err
 }
 
-// adjust adapts the limit to the response to a write. halvings is the count from before the write.
-// If the limit has been halved since then, a refusal doesn't halve it again.
-func (l *writeLimiter) adjust(halvings int, refused bool) {
+// adjust changes the limit after the response to a write. If the limit has been halved since that
+// write was sent, a refusal doesn't halve it again. The caller must hold l.mu.
+func (l *writeLimiter) adjust(halvingsBefore int, refused bool) {
 	switch {
-	case refused && halvings == l.halvings:
-		less := l.limit / 2
-		l.limit -= less
-		l.surplus += less
+	case refused && halvingsBefore == l.halvings:
+		reduction := l.limit / 2
+		l.limit -= reduction
+		l.surplus += reduction
 		l.accepted = 0
 		l.halvings++
 	case !refused && l.limit < maxWrites:
 		if l.accepted++; l.accepted >= l.limit {
 			l.limit++
 			l.accepted = 0
-			l.release()
+			l.release() // This adds the token for the higher limit.
 		}
 	}
 }
 
-// release returns a token, or drops it if there is a surplus.
+// release returns a token, or drops it if there is a surplus. The caller must hold l.mu.
 func (l *writeLimiter) release() {
 	if l.surplus > 0 {
 		l.surplus--
