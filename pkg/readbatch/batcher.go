@@ -40,9 +40,9 @@ func (b *Batcher) Observe(uid string) {
 	b.burst.observe(uid, time.Now())
 }
 
-// Suspend stops the pauses until shortly after resume is called, which must happen exactly once. It
-// is for requests that a user is waiting for. Watches don't pause either, because the event that
-// causes the next such request may be on its way.
+// Suspend stops the pauses until shortly after resume is called. The caller must call resume exactly
+// once. Suspend is for requests that a user is waiting for. Watches don't pause either, because the
+// watch event that leads to the user's next request may be on its way.
 func (b *Batcher) Suspend() (resume func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -55,8 +55,8 @@ func (b *Batcher) Suspend() (resume func()) {
 	}
 }
 
-// batching reports whether reads should pause now.
-func (b *Batcher) batching() bool {
+// shouldPause reports whether there is a burst, and no suspension is active or has just ended.
+func (b *Batcher) shouldPause() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now := time.Now()
@@ -82,21 +82,21 @@ func (b *Batcher) beginRequest() (end func()) {
 	})
 }
 
-// pause blocks for maxPause. If a request is in flight, or begins during the pause, it blocks for
-// less than the average latency instead. A caller that sends one request after another is therefore
-// hardly slowed down, however fast the API server is.
+// pause blocks for maxPause. If a request is in flight, or begins during the pause, the pause is
+// shortened to less than the average latency. A caller that sends one request after another is
+// therefore hardly slowed down, however fast the API server is.
 func (b *Batcher) pause() {
 	start := time.Now()
 	b.mu.Lock()
 	hasRequests := b.hasRequests
-	short := min(b.latency*3/4, maxPause)
+	shortPause := min(b.latency*3/4, maxPause)
 	b.mu.Unlock()
 
 	timer := time.NewTimer(maxPause)
 	select {
 	case <-timer.C:
 	case <-hasRequests:
-		timer.Reset(short - time.Since(start))
+		timer.Reset(shortPause - time.Since(start))
 		<-timer.C
 	}
 }

@@ -17,24 +17,25 @@ const (
 // burst detects from watch events that many objects are changing at the same time. The zero value
 // is ready to use.
 type burst struct {
-	// objects holds the UIDs from the latest events, which are all different.
-	objects []string
-	// last is the time of the latest event.
-	last time.Time
+	// uids holds the objects of the latest events, which are all different. It stops growing once a
+	// burst has started.
+	uids        []string
+	lastEventAt time.Time
 }
 
 // observe adds a watch event for an object.
-func (b *burst) observe(object string, now time.Time) {
+func (b *burst) observe(uid string, now time.Time) {
 	if !b.active(now) {
-		if now.Sub(b.last) >= burstGap || slices.Contains(b.objects, object) {
-			b.objects = b.objects[:0]
+		// A gap between events, or a second event for the same object, restarts the count.
+		if now.Sub(b.lastEventAt) >= burstGap || slices.Contains(b.uids, uid) {
+			b.uids = b.uids[:0]
 		}
-		b.objects = append(b.objects, object)
+		b.uids = append(b.uids, uid)
 	}
-	b.last = now
+	b.lastEventAt = now
 }
 
 // active reports whether a burst has started and not ended.
 func (b *burst) active(now time.Time) bool {
-	return len(b.objects) == burstObjects && now.Sub(b.last) < burstGap
+	return len(b.uids) == burstObjects && now.Sub(b.lastEventAt) < burstGap
 }

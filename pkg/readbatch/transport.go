@@ -7,8 +7,8 @@ import (
 )
 
 // Wrap returns a transport that tells b which requests are in flight, so that b can shorten its
-// pauses between reads for them. A request is in flight until its response body is closed, but a
-// watch only until it is established.
+// pauses while a response is expected. An ordinary request is in flight until its response body is
+// closed. A watch is in flight only until it is established.
 func (b *Batcher) Wrap(next http.RoundTripper) http.RoundTripper { return &transport{b, next} }
 
 type transport struct {
@@ -18,19 +18,20 @@ type transport struct {
 
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
-	end := t.batcher.beginRequest()
+	endRequest := t.batcher.beginRequest()
 	response, err := t.next.RoundTrip(r)
 	if err != nil {
-		end()
+		endRequest()
 		return nil, err
 	}
 
-	wrapped := &body{Reader: response.Body, closer: response.Body, end: end}
+	wrapped := &body{Reader: response.Body, closer: response.Body, endRequest: endRequest}
 	if r.Method == http.MethodGet && r.URL.Query().Get("watch") == "true" {
-		end()
-		// Requests shorten the pauses of the connection, so a watch that shares the connection with
-		// them needs its own pauses. That works only with HTTP/2. With HTTP/1, a short read of the
-		// body doesn't mean that no more data has arrived.
+		endRequest()
+
+		// Other requests shorten the pauses of the connection, so a watch that shares the connection
+		// needs its own pauses. Those pauses work only with HTTP/2. With HTTP/1, a short read of the
+		// body doesn't mean that all available data has been read.
 		if response.ProtoMajor == 2 {
 			wrapped.Reader = t.batcher.inBatches(response.Body, largeWatchBatch, func() { <-time.After(maxPause) })
 		}
@@ -45,12 +46,12 @@ func (t *transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 // body is a response body that ends its request when it is closed.
 type body struct {
 	io.Reader
-	closer io.Closer
-	end    func()
+	closer     io.Closer
+	endRequest func()
 }
 
 // Close closes the body and ends the request.
 func (b *body) Close() error {
-	b.end()
+	b.endRequest()
 	return b.closer.Close()
 }

@@ -12,21 +12,23 @@ import (
 // sidecar's pod. That is normal with a hosted control plane, where the pod runs in another cluster.
 var ErrNoPodNamespace = errors.New("the cluster lacks the pod's namespace")
 
-// Answered reports whether err is a response, with any status. If not, a write's effect is unknown.
+// Answered reports whether err is an HTTP response, with any status. Without a response, it is
+// unknown whether a write has taken effect.
 func Answered(err error) bool {
-	_, answered := code(err)
+	_, answered := statusCode(err)
 	return answered
 }
 
 // Refused reports whether the request had no effect, and would be refused again until somebody changes
 // permissions, a quota, admission rules or the request, or creates a missing object or namespace.
-// Callers then give up, at times on a safeguard, so errors that may go away by themselves don't count:
+// Callers give up after a refusal, and some then go on without a safeguard. So the errors that may go
+// away by themselves don't count:
 //
 //   - 401: the client reads the token again after the kubelet has rotated it.
-//   - 409: another write came first. The next attempt starts from that one.
+//   - 409: another write came first. The next attempt starts from the result of that write.
 //   - 408, 429 and 5xx: the API server is busy or broken.
 func Refused(err error) bool {
-	switch code, _ := code(err); code {
+	switch code, _ := statusCode(err); code {
 	case http.StatusUnauthorized, http.StatusRequestTimeout, http.StatusConflict, http.StatusTooManyRequests:
 		return false
 	default:
@@ -35,9 +37,9 @@ func Refused(err error) bool {
 }
 
 // Denied reports whether the API server rejects the credentials (401) or forbids the request (403).
-// If that lasts, an administrator must be told. It doesn't say whether to try again.
+// If the denial lasts, an administrator must be told. Use Refused to decide whether to try again.
 func Denied(err error) bool {
-	code, _ := code(err)
+	code, _ := statusCode(err)
 	return code == http.StatusUnauthorized || code == http.StatusForbidden
 }
 
@@ -46,7 +48,7 @@ func OverQuota(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")
 }
 
-func code(err error) (_ int32, answered bool) {
+func statusCode(err error) (_ int32, answered bool) {
 	var answer apierrors.APIStatus
 	if !errors.As(err, &answer) {
 		return 0, false

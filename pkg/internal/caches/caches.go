@@ -22,7 +22,7 @@ type Caches struct {
 	// Informers watch claims, PersistentVolumes, StorageClasses and whatever else the driver needs.
 	Informers *cluster.Informers
 	// Topology has the topology of the driver's nodes. With --node-deployment, it has only this
-	// node. Without that flag, it is nil unless the driver has a topology or capacity is published.
+	// node. Without that flag, it is nil if the driver has no topology and no capacity is published.
 	Topology *segments.Index
 	// Reader gathers the objects that the controllers decide on, from these caches and the API server.
 	Reader *lookup.Reader
@@ -30,7 +30,7 @@ type Caches struct {
 
 // New returns the caches for a driver, with the PVs and PVCs of all nodes. No request is sent before Run.
 func New(ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity) (*Caches, error) {
-	return newCaches(ctx, o, clients, identity, false)
+	return newCaches(ctx, o, clients, identity, false /* forOneNode */)
 }
 
 // ForSidecar is like New, but with --node-deployment the caches store only what this node needs.
@@ -40,7 +40,8 @@ func ForSidecar(
 	return newCaches(ctx, o, clients, identity, o.Node.Enabled)
 }
 
-// scopedClient makes the informers store only the objects of one node.
+// scopedClient carries a scope to cluster.NewInformers, whose caches then store only the objects
+// that one node needs.
 type scopedClient struct {
 	kubernetes.Interface
 	scope *nodecache.Scope
@@ -49,7 +50,8 @@ type scopedClient struct {
 // NodeScope implements nodecache.Scoped.
 func (c scopedClient) NodeScope() *nodecache.Scope { return c.scope }
 
-// scopedCache tells its readers that an object which it lacks may exist.
+// scopedCache carries the scope to the readers of the caches. The scope tells them that an object
+// may exist even if the cache lacks it.
 type scopedCache struct {
 	*cluster.Informers
 	scope *nodecache.Scope
@@ -80,10 +82,11 @@ func newCaches(
 		})
 	}
 
-	informers, cache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
+	informers, readerCache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
 	if err != nil {
 		return nil, err
 	}
+	// This index finds a claim's PV even if it was named under earlier --volume-name-* flags.
 	if err := informers.IndexPVsByClaim(settings.HasEarlierName); err != nil {
 		return nil, err
 	}
@@ -106,7 +109,7 @@ func newCaches(
 		DeletionClient:   clients.Deletion,
 		BeforeSaveClient: clients.BeforeSave,
 		Snapshots:        clients.Snapshot,
-		Cache:            cache,
+		Cache:            readerCache,
 		Settings:         settings,
 		Translator:       translator,
 		VACEnabled:       func() bool { return gates.VolumeAttributesClass },
@@ -121,7 +124,8 @@ func newCaches(
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
 }
 
-// newInformers returns informers, and a lookup.Reader's view of them. A nil scope is the whole cluster.
+// newInformers returns the informers, and the same informers as the cache of a lookup.Reader. If
+// scope is nil, they store the objects of the whole cluster.
 func newInformers(cfg cluster.InformersConfig, scope *nodecache.Scope) (*cluster.Informers, lookup.Cache, error) {
 	if scope == nil {
 		informers, err := cluster.NewInformers(cfg)
@@ -157,6 +161,7 @@ func informersConfig(
 // Run fills the caches and keeps them current until ctx ends.
 func (c *Caches) Run(ctx context.Context) {
 	var running sync.WaitGroup
+	// With --node-deployment, Reader.Node is set, and the topology is fixed and needs no watch.
 	if c.Topology != nil && c.Reader.Node == "" {
 		running.Go(func() { c.Topology.Run(ctx) })
 	}

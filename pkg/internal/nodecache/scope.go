@@ -41,8 +41,9 @@ type Caches struct {
 // NewScope returns the scope of an instance in node deployment.
 func NewScope(instance provisioning.Instance) *Scope { return &Scope{instance: instance} }
 
-// Scoped is implemented by the client of filtered informers, and by the cache that reads from them.
-// That is how a Scope gets through the released APIs of the packages cluster and lookup.
+// Scoped is implemented by the client that filtered informers are built with, and by the cache that
+// reads from those informers. The released APIs of the packages cluster and lookup have no parameter
+// for a Scope, so these packages get it with a type assertion.
 type Scoped interface{ NodeScope() *Scope }
 
 // Of returns the scope of a client or cache, or nil if it stands for the whole cluster.
@@ -59,7 +60,7 @@ func (s *Scope) Attach(caches Caches) { s.caches = caches }
 // NeedsPV reports whether the node stores a PV. The cache of classes must have synced.
 func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 	switch {
-	case s.mayTakeName(pv):
+	case s.nameMayCollide(pv):
 		return true
 	case !s.caches.IsOwn(pv):
 		return false
@@ -67,7 +68,8 @@ func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 		return true
 	}
 
-	// Any node may change a finalizer, or clean up a released PV whose own node is gone.
+	// A PV that isn't simply in use is stored on every node. Any node may add or remove its
+	// finalizer, or clean up a released PV whose own node is gone.
 	isInUse := pv.Status.Phase == corev1.VolumeBound && pv.DeletionTimestamp == nil
 	if !isInUse || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		return true
@@ -75,18 +77,19 @@ func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 	return s.mayRebind(pv) || s.isLocal(pv)
 }
 
-// mayTakeName reports whether a new volume could get the name of pv, because
-// --volume-name-uuid-length cuts names short. Its PVC must then be refused before the driver is called.
-func (s *Scope) mayTakeName(pv *corev1.PersistentVolume) bool {
+// nameMayCollide reports whether a new volume could get the same name as pv, because
+// --volume-name-uuid-length shortens the UID in names. The PVC of that new volume must be refused
+// before the driver is called.
+func (s *Scope) nameMayCollide(pv *corev1.PersistentVolume) bool {
 	settings := &s.instance.Settings
 	digits := settings.VolumeNameUUIDLength
 	hasShortNames := settings.VolumeNameTemplate.Text == "" && digits >= 0 && digits < uniqueDigits
 	return hasShortNames && volume.UIDIn(pv.Name) == ""
 }
 
-// mayRebind reports whether the class of pv may give the volume to the next PVC of the same name,
-// which then has to wait for pv. That PVC can come to any node, even while pv still shows as Bound.
-// A missing class counts too, because it may be about to come back.
+// mayRebind reports whether the class of pv may give the volume to the next PVC of the same name.
+// That PVC has to wait for pv, and can be assigned to any node, even while pv still shows as Bound.
+// A missing class counts too, because it may be about to be recreated.
 func (s *Scope) mayRebind(pv *corev1.PersistentVolume) bool {
 	name := storagehelpers.GetPersistentVolumeClass(pv)
 	if name == "" {
@@ -96,7 +99,7 @@ func (s *Scope) mayRebind(pv *corev1.PersistentVolume) bool {
 	return class == nil || rebind.Enabled(class)
 }
 
-// isLocal reports whether pv, which may be nil, is of this driver and isn't on another node.
+// isLocal reports whether pv belongs to this driver and isn't on another node. pv may be nil.
 func (s *Scope) isLocal(pv *corev1.PersistentVolume) bool {
 	i := &s.instance
 	return pv != nil && s.caches.IsOwn(pv) && !intree.OnOtherNode(&i.Settings, i.Translator, pv, i.Node, i.Topology)
@@ -109,9 +112,10 @@ func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 		return true
 	}
 
-	// The remaining conditions depend on which object has arrived first, so no guard may rely on
-	// them alone. They save requests and waiting time. The deleter does rely on getting a PVC that is
-	// created while a cached local PV names it.
+	// The PVC is also stored if it belongs to a local PV, or is the source of a clone on this node.
+	// That saves requests and waiting time. The result depends on which object has arrived first, so
+	// no check before a deletion may rely on it alone. The deleter relies on one case, though: a PVC
+	// is stored if it is created while a cached local PV names it.
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	hasLocalPV := s.isLocal(s.caches.PV(claim.Spec.VolumeName)) || slices.ContainsFunc(s.caches.PVsNaming(name), s.isLocal)
 	return hasLocalPV ||
@@ -129,13 +133,15 @@ func hasObsoleteMarker(claim *corev1.PersistentVolumeClaim) bool {
 	return annotated || slices.Contains(claim.Finalizers, wellknown.FinalizerProvisioningInProgress)
 }
 
-// PVOfClaim returns the stored PV of the PVC with that name, or nil if that PVC has no volume yet.
-// If known is false, only the API server can tell, and the PV isn't on this node.
+// PVOfClaim returns the stored PV of the PVC with that name, or nil if the PVC has no volume yet. If
+// known is false, the PV isn't on this node, and only the API server can tell whether it exists.
 func (s *Scope) PVOfClaim(name types.NamespacedName) (pv *corev1.PersistentVolume, known bool) {
 	if claim := s.caches.Claim(name.Namespace, name.Name); claim != nil {
 		pv = s.caches.PV(claim.Spec.VolumeName)
 		return pv, pv != nil || claim.Spec.VolumeName == ""
 	}
+
+	// The PVC isn't stored, but a stored PV may be bound to it.
 	for _, pv := range s.caches.PVsNaming(name) {
 		if pv.Status.Phase == corev1.VolumeBound {
 			return pv, true

@@ -38,8 +38,8 @@ func Await[L runtime.Object](ctx context.Context, err error, list listFunc[L], r
 }
 
 // AwaitAccess is like Await, but also waits while the API server responds with 401 or 403. Call it
-// only after a failed list. An informer that may list but not watch stays current only by listing
-// again, and nothing must hold that up.
+// only after a failed list, not after a failed watch. If an informer may list but not watch, it
+// stays current only by listing again, and waiting would delay those lists.
 func AwaitAccess[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {
 	probeWhile(ctx, func(err error) bool { return isUnavailable(err) || apierr.Denied(err) }, err, list, report)
 }
@@ -67,15 +67,16 @@ func probeWhile[L runtime.Object](
 	}
 }
 
-// isUnavailable reports whether the request got no response, only a load balancer's, or a 503. An
-// overloaded API server responds with 429 or 504, and is left to the backoff of client-go.
+// isUnavailable reports whether the request got no response, a 503, or a 502 or 504 from a load
+// balancer. An overloaded API server responds with its own 429 or 504, and client-go's backoff
+// handles that case.
 func isUnavailable(err error) bool {
 	if response, ok := errors.AsType[*apierrors.StatusError](err); ok {
 		switch response.Status().Code {
 		case http.StatusServiceUnavailable:
 			return true // While k3s starts, it sends this code with a Status object.
 		case http.StatusBadGateway, http.StatusGatewayTimeout:
-			return apierrors.IsUnexpectedServerError(err) // The API server would have sent a Status object.
+			return apierrors.IsUnexpectedServerError(err) // Without a Status object, it is a load balancer's.
 		}
 		return false
 	}

@@ -36,40 +36,42 @@ func IsProtobuf(body *bufio.Reader) bool {
 
 // Read calls visit with each encoded item of a list, whose items must have the given kind. visit must
 // keep no reference to its argument. If Read returns an error, the caller must discard the items.
-func Read(body *bufio.Reader, item schema.GroupVersionKind, visit func(data []byte) error) (metav1.ListMeta, error) {
+func Read(
+	body *bufio.Reader, itemKind schema.GroupVersionKind, visit func(data []byte) error,
+) (metav1.ListMeta, error) {
 	var (
-		kind    runtime.TypeMeta
-		list    metav1.ListMeta
-		hasList bool
+		typeMeta runtime.TypeMeta
+		listMeta metav1.ListMeta
+		hasList  bool
 	)
 	_, _ = body.Discard(len(magic)) // IsProtobuf has put it into the buffer.
 	err := eachField(body, func(number uint64, value io.Reader) (err error) {
 		switch {
 		case number == fieldTypeMeta:
 			data, err := io.ReadAll(value)
-			return errors.Join(err, kind.Unmarshal(data))
+			return errors.Join(err, typeMeta.Unmarshal(data))
 		case number == fieldWrapped && hasList:
 			return errors.New("the response has more than one list")
 		case number == fieldWrapped:
 			hasList = true
-			list, err = readWrapped(value, visit)
+			listMeta, err = readWrapped(value, visit)
 		}
 		return err
 	})
 
 	switch {
 	case err != nil: // The first error is the one to report.
-	case list.ResourceVersion == "":
+	case listMeta.ResourceVersion == "":
 		err = io.ErrUnexpectedEOF // A truncated response must not pass for an empty list.
-	case kind.APIVersion != item.GroupVersion().String(), kind.Kind != item.Kind+"List":
-		// Protobuf would decode most other lists as this one too.
-		err = fmt.Errorf("unexpected kind %q in version %q", kind.Kind, kind.APIVersion)
+	case typeMeta.APIVersion != itemKind.GroupVersion().String(), typeMeta.Kind != itemKind.Kind+"List":
+		// Protobuf has no field names, so most lists of another kind would decode without an error.
+		err = fmt.Errorf("unexpected kind %q in version %q", typeMeta.Kind, typeMeta.APIVersion)
 	}
-	return list, err
+	return listMeta, err
 }
 
-// readWrapped reads the list itself.
-func readWrapped(wrapped io.Reader, visit func(data []byte) error) (list metav1.ListMeta, err error) {
+// readWrapped reads the list inside the runtime.Unknown, and calls visit with each item.
+func readWrapped(wrapped io.Reader, visit func(data []byte) error) (listMeta metav1.ListMeta, err error) {
 	var data bytes.Buffer
 	err = eachField(bufio.NewReader(wrapped), func(number uint64, value io.Reader) error {
 		data.Reset()
@@ -78,13 +80,13 @@ func readWrapped(wrapped io.Reader, visit func(data []byte) error) (list metav1.
 		}
 		switch number {
 		case fieldListMeta:
-			return list.Unmarshal(data.Bytes())
+			return listMeta.Unmarshal(data.Bytes())
 		case fieldItem:
 			return visit(data.Bytes())
 		}
 		return nil
 	})
-	return list, err
+	return listMeta, err
 }
 
 // eachField calls read with each field of a protobuf message whose fields are all length-delimited.
@@ -93,11 +95,12 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 	for {
 		number, value, err := nextField(message)
 		if value == nil {
-			return err
+			return err // err is nil at the end of the message.
 		}
 		if err := read(number, value); err != nil {
 			return err
 		}
+		// Skip what read has left of the value. If bytes are missing, the message is truncated.
 		if _, err := io.Copy(io.Discard, value); err != nil {
 			return err
 		}
@@ -110,6 +113,7 @@ func eachField(message *bufio.Reader, read func(number uint64, value io.Reader) 
 // nextField reads the header of a field, and returns a reader for its value. That reader is nil at
 // the end of the message, and after an error.
 func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, err error) {
+	// The low bits of a tag are the wire type, and the other bits are the field number.
 	const (
 		typeBits       = 3
 		typeWithLength = 2
@@ -129,6 +133,7 @@ func nextField(message *bufio.Reader) (number uint64, value *io.LimitedReader, e
 	case err != nil:
 		return 0, nil, err
 	case tag&(1<<typeBits-1) != typeWithLength, tag>>typeBits == 0, tag > math.MaxUint32, length > math.MaxInt64:
+		// The field isn't length-delimited, or its number or length is out of range.
 		return 0, nil, fmt.Errorf("unexpected protobuf tag %d with length %d", tag, length)
 	}
 	return tag >> typeBits, &io.LimitedReader{R: message, N: int64(length)}, nil

@@ -1,6 +1,7 @@
 // Package serverclock follows the API server's clock. A delete delay, which postpones DeleteVolume
-// after a PV is released, counts from a timestamp that the API server wrote. By its own clock, a node
-// that is ahead would delete volumes early, and a workstation would misjudge Leases and deadlines.
+// after a PV is released, counts from a timestamp that the API server wrote. If a node's clock is
+// ahead, the sidecar would delete volumes early. If a workstation's clock is wrong, the kubectl
+// plugin would misjudge Leases and deadlines.
 package serverclock
 
 import (
@@ -61,14 +62,16 @@ func (c *Clock) Now() time.Time {
 	return latest.date.Add(time.Since(latest.received))
 }
 
-// Skew returns how far now, a result of time.Now, is ahead of the API server. It is never negative,
-// because a proxy may have written the header, and must not be able to shorten a delay.
+// Skew returns how far now, a result of time.Now, is ahead of the API server's clock. It is never
+// negative, because a proxy may have written the Date header, and a proxy must not be able to
+// shorten a delete delay.
 func (c *Clock) Skew(now time.Time) time.Duration {
 	latest := c.latest.Load()
 	if latest == nil {
 		return 0
 	}
-	// The time since the response is monotonic, so a jump of the local clock shows at once.
+	// The time since the response is measured with the monotonic clock, so a jump of the local wall
+	// clock shows up as skew at once.
 	serverNow := latest.date.Add(now.Sub(latest.received))
 	if skew := now.Sub(serverNow); skew > tolerance {
 		return skew
@@ -83,8 +86,10 @@ func (c *Clock) Postponement(pv *corev1.PersistentVolume, seen, now time.Time) t
 	if released.IsZero() { // The wait counts from seen, which is a local time already.
 		return 0
 	}
-	// The release can't be later than when it was seen, so a wrong header doesn't keep a volume
-	// forever. Both ages are measured from now, because the local clock may have jumped since seen.
+
+	// The release can't have happened later than this process saw it. That limits the postponement,
+	// so a wrong Date header doesn't keep a volume forever. Both ages are measured from now, because
+	// the local clock may have jumped since seen.
 	apparentAge := now.Sub(released.Time)
 	observedAge := now.Sub(seen)
 	return max(0, min(c.Skew(now), apparentAge-observedAge))
