@@ -6,10 +6,9 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// OfCreate returns the outcome of a CreateVolume call that returned err. If err wraps an *Error,
-// that decides. An error without a gRPC status or with an undefined code is Background, and other
-// codes follow the section "Error Scheme" of the CSI specification. ResourceExhausted is Reschedule
-// if reschedulable is set, which means that the scheduler can select another node.
+// OfCreate returns the outcome of a CreateVolume call that returned err. If err wraps an *Error, the
+// result is the outcome of that *Error. Otherwise, it follows the section "Error Scheme" of the CSI
+// specification. reschedulable means that the scheduler can select another node for the claim.
 func OfCreate(err error, reschedulable bool) Outcome {
 	if err == nil {
 		return Done
@@ -20,9 +19,11 @@ func OfCreate(err error, reschedulable bool) Outcome {
 
 	switch code := Code(err); {
 	case !hasStatus(err), Busy(err), code > codes.Unauthenticated:
-		// The call may have created a volume. Unauthenticated is the highest code that gRPC defines.
+		// The error has no gRPC status, a temporary code, or an undefined code (Unauthenticated is
+		// the highest that gRPC defines). In each case, the call may have created a volume.
 		return Background
 	case code == codes.ResourceExhausted && reschedulable:
+		// The selected node has no capacity, but another node may have enough.
 		return Reschedule
 	}
 	return Failed
@@ -37,11 +38,14 @@ func MayBeRunning(err error) bool {
 		return false
 	}
 	if e, ok := errors.AsType[*Error](err); ok && (e.CutOff || e.Outcome == Unchanged) {
+		// A call without a response (CutOff) may be running, unlike one that was not sent (Unchanged).
 		return e.CutOff
 	}
 
 	code := Code(err)
-	return !hasStatus(err) || code > codes.Unauthenticated || Busy(err) && code != codes.Unavailable
+	return !hasStatus(err) ||
+		code > codes.Unauthenticated || // gRPC defines no higher code.
+		Busy(err) && code != codes.Unavailable
 }
 
 // Busy reports whether err has a temporary gRPC code: Aborted, Unavailable, DeadlineExceeded or

@@ -73,8 +73,8 @@ var (
 	}
 )
 
-// defaults has the parameters that apply if a StorageClass names no Secret for a consumer.
-var defaults = Consumer{"default", pair{wellknown.ParamSecretName, wellknown.ParamSecretNamespace}, pair{}}
+// defaultConsumer has the parameters that apply if a StorageClass names no Secret for a consumer.
+var defaultConsumer = Consumer{"default", pair{wellknown.ParamSecretName, wellknown.ParamSecretNamespace}, pair{}}
 
 // String returns the name that error messages use for the consumer.
 func (c Consumer) String() string { return c.name }
@@ -85,34 +85,34 @@ func (c Consumer) String() string { return c.name }
 // An error that wraps ErrNoAnnotation means that the claim must be changed. Any other error means
 // that the StorageClass must be changed. Errors are not classified with an outcome.Outcome.
 func Resolve(consumer Consumer, parameters map[string]string, names Names) (*corev1.SecretReference, error) {
-	template, found, err := templates(consumer, parameters)
+	templates, found, err := findTemplates(consumer, parameters)
 	if err == nil && !found {
-		consumer = defaults
-		template, found, err = templates(consumer, parameters)
+		consumer = defaultConsumer
+		templates, found, err = findTemplates(consumer, parameters)
 	}
 	if err != nil || !found {
 		return nil, err
 	}
 
-	namespace, err := expandNamespace(template.namespace, names)
+	namespace, err := expandNamespace(templates.namespace, names)
 	if err != nil {
 		return nil, fmt.Errorf("namespace of the %s secret: %w", consumer, err)
 	}
-	name, err := expandName(template.name, names)
+	name, err := expandName(templates.name, names)
 	if err != nil {
 		return nil, fmt.Errorf("name of the %s secret: %w", consumer, err)
 	}
 	return &corev1.SecretReference{Name: name, Namespace: namespace}, nil
 }
 
-// templates returns the templates for the name and namespace of the consumer's Secret, and whether
+// findTemplates returns the templates for the name and namespace of the consumer's Secret, and whether
 // the parameters have them. It is an error to set only one of the two.
-func templates(consumer Consumer, parameters map[string]string) (pair, bool, error) {
-	name, hasName, err := oneOf(consumer, parameters, consumer.deprecated.name, consumer.keys.name)
+func findTemplates(consumer Consumer, parameters map[string]string) (pair, bool, error) {
+	name, hasName, err := valueOf(consumer, parameters, consumer.deprecated.name, consumer.keys.name)
 	if err != nil {
 		return pair{}, false, err
 	}
-	namespace, hasNamespace, err := oneOf(consumer, parameters, consumer.deprecated.namespace, consumer.keys.namespace)
+	namespace, hasNamespace, err := valueOf(consumer, parameters, consumer.deprecated.namespace, consumer.keys.namespace)
 	if err != nil {
 		return pair{}, false, err
 	}
@@ -136,18 +136,19 @@ func templates(consumer Consumer, parameters map[string]string) (pair, bool, err
 	return pair{name: name, namespace: namespace}, true, nil
 }
 
-// oneOf returns the value of a parameter that can be spelled with either key. It is an error to use
-// both. An empty key is ignored.
-func oneOf(consumer Consumer, parameters map[string]string, deprecated, key string) (value string, found bool, err error) {
-	old, hasOld := parameters[deprecated]
-	value, hasNew := parameters[key]
-	hasOld = hasOld && deprecated != ""
-	hasNew = hasNew && key != ""
+// valueOf returns the value of a parameter that has a current key and may have a deprecated one.
+// It is an error to use both keys. A key that is "" is ignored.
+func valueOf(consumer Consumer, parameters map[string]string, oldKey, newKey string) (value string, found bool, err error) {
+	oldValue, hasOld := parameters[oldKey]
+	value, hasNew := parameters[newKey]
+	hasOld = hasOld && oldKey != ""
+	hasNew = hasNew && newKey != ""
+
 	switch {
 	case hasOld && hasNew:
-		return "", false, fmt.Errorf("%s secret: specified twice, with %q and with %q", consumer, deprecated, key)
+		return "", false, fmt.Errorf("%s secret: specified twice, with %q and with %q", consumer, oldKey, newKey)
 	case hasOld:
-		return old, true, nil
+		return oldValue, true, nil
 	}
 	return value, hasNew, nil
 }

@@ -100,13 +100,16 @@ func (e *unknownTokensError) Error() string {
 	return fmt.Sprintf("template %q has invalid tokens: %q", e.template, e.tokens)
 }
 
-// onlyAnnotations reports whether all the tokens are annotations, which the claim may get later.
+// onlyAnnotations reports whether all unknown tokens are annotations, which the claim may get later.
 func (e *unknownTokensError) onlyAnnotations() bool {
-	return !slices.ContainsFunc(e.tokens, func(token string) bool { _, ok := annotationKey(token); return !ok })
+	return !slices.ContainsFunc(e.tokens, func(token string) bool {
+		_, isAnnotation := annotationKey(token)
+		return !isAnnotation
+	})
 }
 
-// expand replaces ${token} and $token with the result of lookup, which is not expanded again. If
-// tokens are unknown, the error lists all of them.
+// expand replaces each ${token} and $token in the template with the value that lookup returns.
+// Tokens within those values are not expanded. If tokens are unknown, the error lists all of them.
 func expand(template string, lookup func(token string) (string, bool)) (string, error) {
 	if hasUnclosedToken(template) {
 		return "", fmt.Errorf("template %q has a ${ without a closing }", template)
@@ -138,20 +141,20 @@ func hasUnclosedToken(template string) bool {
 		case '$': // os.Expand treats "$$" as one token.
 			i++
 		case '{':
-			length := strings.IndexByte(template[i+2:], '}')
-			if length < 0 {
+			tokenLength := strings.IndexByte(template[i+2:], '}')
+			if tokenLength < 0 {
 				return true
 			}
-			i += 2 + length
+			i += 2 + tokenLength // Move to the closing brace.
 		}
 	}
 	return false
 }
 
-func invalidValueError(template, resolved, what string, problems []string) error {
+func invalidValueError(template, resolved, fieldName string, problems []string) error {
 	if resolved == template {
-		return fmt.Errorf("%q is not a valid %s: %s", template, what, strings.Join(problems, ", "))
+		return fmt.Errorf("%q is not a valid %s: %s", template, fieldName, strings.Join(problems, ", "))
 	}
 	return fmt.Errorf("template %q resolves to %q, which is not a valid %s: %s",
-		template, resolved, what, strings.Join(problems, ", "))
+		template, resolved, fieldName, strings.Join(problems, ", "))
 }

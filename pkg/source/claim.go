@@ -18,18 +18,22 @@ type CloneFacts struct {
 	Claim *corev1.PersistentVolumeClaim
 	// Reference is the data source of Claim, as Of returns it.
 	Reference Reference
+
 	// Source is the claim to clone. It is nil if it does not exist or could not be read.
 	Source *corev1.PersistentVolumeClaim
-	// SourcePV is the PersistentVolume of Source. It is nil in the same cases.
+	// SourcePV is the PersistentVolume of Source. It is nil if it does not exist or could not be read.
 	SourcePV *corev1.PersistentVolume
-	// ReadErr is why Source or else SourcePV could not be read. It is nil if the object doesn't exist.
+	// ReadErr is the error from reading Source or, if Source was found, from reading SourcePV. It is
+	// nil if the object merely doesn't exist.
 	ReadErr error
+
 	// DriverName is the driver that the source volume must belong to: the provisioner of the
 	// claim's class, or the CSI driver that replaces it.
 	DriverName string
 	// OutstandingCreate says that the driver may already be creating this clone.
 	//
-	// Deprecated: It is not needed. A terminating source can be cloned whenever it has the finalizer.
+	// Deprecated: This field has no effect. A source that is being deleted can be cloned as long as
+	// it has the finalizer wellknown.FinalizerCloneSource.
 	OutstandingCreate bool
 	// GrowToSourceSize raises a smaller request to the size of the source volume
 	// (--grow-to-source-size).
@@ -39,10 +43,11 @@ type CloneFacts struct {
 // CheckClone returns the content source for a clone, or an error if the clone is not possible now.
 // A later call may succeed. The error is not classified with an outcome.Outcome.
 func CheckClone(facts CloneFacts) (Content, error) {
-	if err := checkClone(facts); err != nil {
+	if err := validateClone(facts); err != nil {
 		return Content{}, withSource(facts.Reference, err)
 	}
 
+	// RequestBytes returns 0 if the claim requests no storage, which is not an error here.
 	minBytes, _ := RequestBytes(facts.Claim)
 	if facts.GrowToSourceSize {
 		minBytes = max(minBytes, inBytes(facts.SourcePV.Spec.Capacity.Storage()))
@@ -55,49 +60,60 @@ func CheckClone(facts CloneFacts) (Content, error) {
 	}, nil
 }
 
-// checkClone returns an error if the clone is not possible. The order of the checks matters: users
-// are familiar with it, and each check relies on those before it.
-func checkClone(facts CloneFacts) error {
-	source := facts.Source
-	requested := inBytes(facts.Claim.Spec.Resources.Requests.Storage())
+// validateClone returns an error if the clone is not possible. Don't reorder the checks: each relies
+// on the earlier ones, and the order decides which error users see if several checks fail.
+func validateClone(facts CloneFacts) error {
+	sourceClaim := facts.Source
+	requestedBytes := inBytes(facts.Claim.Spec.Resources.Requests.Storage())
+
 	switch {
-	case source == nil:
+	// The source must exist, be bound, and stay until the clone is done.
+	case sourceClaim == nil:
 		return fmt.Errorf("get PVC %s in namespace %s: %w",
 			facts.Reference.Name, facts.Reference.Namespace, readError(facts.ReadErr))
-	case source.Status.Phase != corev1.ClaimBound:
-		return fmt.Errorf("the PVC DataSource %s must have a status of Bound, got %q", source.Name, source.Status.Phase)
-	// A source with the finalizer waits for this clone, so the clone must not wait for the source.
-	case source.DeletionTimestamp != nil && !slices.Contains(source.Finalizers, wellknown.FinalizerCloneSource):
-		return fmt.Errorf("the PVC DataSource %s is currently being deleted", source.Name)
-	case source.Spec.StorageClassName == nil:
+	case sourceClaim.Status.Phase != corev1.ClaimBound:
+		return fmt.Errorf("the PVC DataSource %s must have a status of Bound, got %q",
+			sourceClaim.Name, sourceClaim.Status.Phase)
+	case sourceClaim.DeletionTimestamp != nil && !slices.Contains(sourceClaim.Finalizers, wellknown.FinalizerCloneSource):
+		// The finalizer keeps a deleted source until its clones are done. A source with the
+		// finalizer is therefore accepted, or the source and the clone would wait for each other.
+		return fmt.Errorf("the PVC DataSource %s is currently being deleted", sourceClaim.Name)
+
+	// Both claims must name a StorageClass, but the two classes may differ.
+	case sourceClaim.Spec.StorageClassName == nil:
 		return fmt.Errorf("the source PVC (%s) storageclass cannot be empty: spec.storageClassName is not set",
-			source.Name)
+			sourceClaim.Name)
 	case facts.Claim.Spec.StorageClassName == nil:
 		return fmt.Errorf("the requested PVC (%s) storageclass cannot be empty: spec.storageClassName is not set",
 			facts.Claim.Name)
-	case !facts.GrowToSourceSize && requested < inBytes(source.Spec.Resources.Requests.Storage()):
+
+	// The clone must request at least as much storage as its source.
+	case !facts.GrowToSourceSize && requestedBytes < inBytes(sourceClaim.Spec.Resources.Requests.Storage()):
 		return fmt.Errorf(
 			"new PVC request must be greater than or equal in size to the specified PVC data source, requested %d but source is %d: %s",
-			requested, inBytes(source.Spec.Resources.Requests.Storage()), hint.RecreateWith(facts.sourceBytes()))
-	case source.Spec.VolumeName == "":
-		return fmt.Errorf("volume name is empty in source PVC %s", source.Name)
+			requestedBytes, inBytes(sourceClaim.Spec.Resources.Requests.Storage()),
+			hint.RecreateWith(facts.sourceBytes()))
+
+	// The source must name its PersistentVolume, which is checked next.
+	case sourceClaim.Spec.VolumeName == "":
+		return fmt.Errorf("volume name is empty in source PVC %s", sourceClaim.Name)
 	}
 
 	if err := checkSourceVolume(facts); err != nil {
 		return fmt.Errorf("claim in dataSource not bound or invalid: %w", err)
 	}
 
-	from := modeOf(facts.SourcePV.Spec.VolumeMode)
-	to := modeOf(facts.Claim.Spec.VolumeMode)
-	if from != to {
+	sourceMode := modeOf(facts.SourcePV.Spec.VolumeMode)
+	requestedMode := modeOf(facts.Claim.Spec.VolumeMode)
+	if sourceMode != requestedMode {
 		return fmt.Errorf("the source PVC %s has volume mode %s, which must be the same as the requested volume mode %s",
-			source.Name, from, to)
+			sourceClaim.Name, sourceMode, requestedMode)
 	}
 	return nil
 }
 
-// sourceBytes returns the size that a clone needs. That can exceed the source's request, because
-// the driver may have rounded it up.
+// sourceBytes returns the size that the error message recommends for the clone. The source volume
+// can be larger than its claim requested, because the driver may have rounded up the size.
 func (f CloneFacts) sourceBytes() int64 {
 	requested, _ := RequestBytes(f.Source)
 	if f.SourcePV == nil {
@@ -106,24 +122,26 @@ func (f CloneFacts) sourceBytes() int64 {
 	return max(requested, inBytes(f.SourcePV.Spec.Capacity.Storage()))
 }
 
-// checkSourceVolume returns an error if the volume of the source cannot be cloned.
+// checkSourceVolume returns an error unless the PersistentVolume of the source belongs to the driver
+// and is bound to the source. facts.Source must not be nil.
 func checkSourceVolume(facts CloneFacts) error {
 	pv := facts.SourcePV
 	if pv == nil {
 		return fmt.Errorf("get its PersistentVolume %s: %w", facts.Source.Spec.VolumeName, readError(facts.ReadErr))
 	}
 
-	csi := pv.Spec.CSI
-	ref := pv.Spec.ClaimRef
+	csiSource := pv.Spec.CSI
+	claimRef := pv.Spec.ClaimRef
 	switch {
-	case csi == nil:
+	case csiSource == nil:
 		return fmt.Errorf("its PersistentVolume %s is not a CSI volume", pv.Name)
-	case csi.Driver != facts.DriverName:
+	case csiSource.Driver != facts.DriverName:
 		return fmt.Errorf("its PersistentVolume %s is handled by driver %q, but the requested StorageClass uses %q",
-			pv.Name, csi.Driver, facts.DriverName)
-	case ref == nil:
+			pv.Name, csiSource.Driver, facts.DriverName)
+	case claimRef == nil:
 		return fmt.Errorf("its PersistentVolume %s has no claimRef", pv.Name)
-	case ref.UID != facts.Source.UID || ref.Namespace != facts.Source.Namespace || ref.Name != facts.Source.Name:
+	case claimRef.UID != facts.Source.UID ||
+		claimRef.Namespace != facts.Source.Namespace || claimRef.Name != facts.Source.Name:
 		return fmt.Errorf("its PersistentVolume %s is bound to a different claim", pv.Name)
 	case pv.Status.Phase != corev1.VolumeBound:
 		return fmt.Errorf("its PersistentVolume %s is in phase %q instead of Bound", pv.Name, pv.Status.Phase)

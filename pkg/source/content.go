@@ -21,7 +21,8 @@ type Content struct {
 
 // withSource wraps err with the kind, namespace and name of the data source.
 func withSource(ref Reference, err error) error {
-	// Troubleshooting guides and alerts look for this phrase of external-provisioner.
+	// The message begins as in external-provisioner, because troubleshooting guides and alerts look
+	// for that text. It ends with "(kind namespace/name)".
 	return fmt.Errorf("error getting handle for DataSource Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)",
 		ref.KindName, ref.Name, err, ref.Namespace)
 }

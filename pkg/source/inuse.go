@@ -39,15 +39,17 @@ func InUse(claims []*corev1.PersistentVolumeClaim, grants Grants) (*corev1.Persi
 
 // needsSource reports whether a claim needs its data source, by the rules of InUse.
 func needsSource(claim *corev1.PersistentVolumeClaim, grants Grants) (bool, error) {
-	ref := of(claim)
+	ref := uncheckedReference(claim)
 	namesItself := ref.Kind == Claim && ref.Namespace == claim.Namespace && ref.Name == claim.Name
 	if ref == (Reference{}) || namesItself || !Pending(claim) {
 		return false, nil
 	}
+
 	if !ref.NeedsGrant(claim.Namespace) {
 		return true, nil
 	}
 	if grants == nil {
+		// The feature gate is disabled, so the claim cannot use a source in another namespace.
 		return false, nil
 	}
 

@@ -38,13 +38,13 @@ type Reference struct {
 }
 
 // Of returns the data source of the claim, from spec.dataSource or else from spec.dataSourceRef.
-// The latter may have a namespace only if crossNamespace is set (the feature gate
-// CrossNamespaceVolumeDataSource). Errors are classified as outcome.Failed.
+// dataSourceRef may name a namespace only if crossNamespace is true, which reflects the feature gate
+// CrossNamespaceVolumeDataSource. Errors are classified as outcome.Failed.
 //
 // If NeedsGrant returns true for the result, the caller must check Granted before it uses the
 // source, even for a Populator.
 func Of(claim *corev1.PersistentVolumeClaim, crossNamespace bool) (Reference, error) {
-	ref := of(claim)
+	ref := uncheckedReference(claim)
 	if ref == (Reference{}) {
 		return ref, nil
 	}
@@ -74,14 +74,15 @@ func (r Reference) NeedsGrant(claimNamespace string) bool {
 // SnapshotKey, a ClaimKey, or "" for any other source. It does not depend on feature gates, grants
 // or the state of the claim, so that the index has every claim that may use a source.
 func Key(claim *corev1.PersistentVolumeClaim) string {
-	r := of(claim)
+	ref := uncheckedReference(claim)
 	switch {
-	case r.Name == "":
+	case ref.Name == "":
 		// The claim has no source, or one without a name.
-	case r.Kind == Claim:
-		return ClaimKey(r.Namespace, r.Name)
-	case r.Kind == Snapshot, r.KindName == wellknown.KindSnapshot && r.Group == "":
-		return SnapshotKey(r.Namespace, r.Name)
+	case ref.Kind == Claim:
+		return ClaimKey(ref.Namespace, ref.Name)
+	case ref.Kind == Snapshot, ref.KindName == wellknown.KindSnapshot && ref.Group == "":
+		// Of rejects a VolumeSnapshot without an API group, but such a claim is still indexed.
+		return SnapshotKey(ref.Namespace, ref.Name)
 	}
 	return ""
 }
@@ -96,8 +97,8 @@ func ClaimKey(namespace, name string) string {
 	return wellknown.KindClaim + "/" + namespace + "/" + name
 }
 
-// of is like Of, but does not validate the data source, whose name may therefore be empty.
-func of(claim *corev1.PersistentVolumeClaim) Reference {
+// uncheckedReference is like Of, but does not validate the data source, whose name may be empty.
+func uncheckedReference(claim *corev1.PersistentVolumeClaim) Reference {
 	result := Reference{Namespace: claim.Namespace}
 	var group *string
 	dataSource := claim.Spec.DataSource
@@ -142,9 +143,10 @@ func failed(format string, args ...any) error {
 	return outcome.With(outcome.Failed, fmt.Errorf(format, args...))
 }
 
-// Granted reports whether one of the grants allows claims in claimNamespace to use the source. Such
-// a grant is in the namespace of the source, has a From entry that matches the claims, and has a To
-// entry that matches the source. Granted must not be called if the grants could not be read.
+// Granted reports whether one of the grants allows claims in claimNamespace to use the source. The
+// grant must be in the namespace of the source, have a From entry that matches the claims, and have
+// a To entry that matches the source. A To entry without a name matches all objects of its kind.
+// Granted must not be called if the grants could not be read.
 func Granted(ref Reference, claimNamespace string, grants []*gatewayv1beta1.ReferenceGrant) bool {
 	return slices.ContainsFunc(grants, func(grant *gatewayv1beta1.ReferenceGrant) bool {
 		return grant.Namespace == ref.Namespace &&

@@ -30,12 +30,15 @@ type SnapshotFacts struct {
 	// DriverName is the driver that Content must belong to: the provisioner of the claim's class,
 	// or the CSI driver that replaces it.
 	DriverName string
+
 	// Snapshot is the source. It is nil if it does not exist or could not be read.
 	Snapshot *snapv1.VolumeSnapshot
-	// Content is the object that Snapshot is bound to. It is nil in the same cases.
+	// Content is the object that Snapshot is bound to, or nil if it does not exist or could not be read.
 	Content *snapv1.VolumeSnapshotContent
-	// ReadErr is why Snapshot or else Content could not be read. It is nil if the object doesn't exist.
+	// ReadErr is the error from reading Snapshot or, if Snapshot was found, from reading Content. It
+	// is nil if the object merely doesn't exist.
 	ReadErr error
+
 	// PreventModeConversion forbids a change of the volume mode, unless an annotation on Content
 	// allows it (--prevent-volume-mode-conversion).
 	PreventModeConversion bool
@@ -46,10 +49,11 @@ type SnapshotFacts struct {
 // CheckSnapshot returns the content source for a restore, or an error if the restore is not
 // possible now. A later call may succeed. The error is not classified with an outcome.Outcome.
 func CheckSnapshot(facts SnapshotFacts) (Content, error) {
-	if err := checkSnapshot(facts); err != nil {
+	if err := validateRestore(facts); err != nil {
 		return Content{}, withSource(facts.Source, err)
 	}
 
+	// RequestBytes returns 0 if the claim requests no storage, which is not an error here.
 	minBytes, _ := RequestBytes(facts.Claim)
 	if size := facts.Snapshot.Status.RestoreSize; facts.GrowToSourceSize && size != nil {
 		minBytes = max(minBytes, inBytes(size))
@@ -62,14 +66,14 @@ func CheckSnapshot(facts SnapshotFacts) (Content, error) {
 	}, nil
 }
 
-// checkSnapshot returns an error if the restore is not possible. The order of the checks matters:
-// users are familiar with it, and each check relies on those before it.
-func checkSnapshot(facts SnapshotFacts) error {
+// validateRestore returns an error if the restore is not possible. Don't reorder the checks: each
+// relies on the earlier ones, and the order decides which error users see if several checks fail.
+func validateRestore(facts SnapshotFacts) error {
 	snapshot := facts.Snapshot
 	switch {
 	case snapshot == nil:
 		return fmt.Errorf("get snapshot %s/%s: %w", facts.Source.Namespace, facts.Source.Name, readError(facts.ReadErr))
-	case snapshot.DeletionTimestamp != nil && !outlastsRestore(facts):
+	case snapshot.DeletionTimestamp != nil && !isRestorableWhileDeleting(facts):
 		return fmt.Errorf("snapshot %s is currently being deleted", snapshot.Name)
 	case snapshot.Status == nil || snapshot.Status.BoundVolumeSnapshotContentName == nil:
 		return fmt.Errorf("snapshot %s not bound", snapshot.Name)
@@ -81,9 +85,10 @@ func checkSnapshot(facts SnapshotFacts) error {
 	if err := checkContent(facts); err != nil {
 		return err
 	}
+
 	if size := snapshot.Status.RestoreSize; size != nil {
-		switch requested, ok := RequestBytes(facts.Claim); {
-		case !ok:
+		switch requested, hasRequest := RequestBytes(facts.Claim); {
+		case !hasRequest:
 			return fmt.Errorf("PVC %s/%s requests no capacity", facts.Claim.Namespace, facts.Claim.Name)
 		case !facts.GrowToSourceSize && requested < inBytes(size):
 			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s: %s",
@@ -93,14 +98,14 @@ func checkSnapshot(facts SnapshotFacts) error {
 	return checkMode(facts)
 }
 
-// outlastsRestore reports whether a snapshot that is being deleted may still be restored.
-func outlastsRestore(facts SnapshotFacts) bool {
+// isRestorableWhileDeleting reports whether a snapshot that is being deleted may still be restored.
+func isRestorableWhileDeleting(facts SnapshotFacts) bool {
 	// The finalizer shows that a restore from this snapshot has begun, and that restore may finish.
-	protected := slices.Contains(facts.Snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
+	hasFinalizer := slices.Contains(facts.Snapshot.Finalizers, wellknown.FinalizerSnapshotSource)
 	// The snapshot controller keeps the data for a Pending claim in the snapshot's namespace. If
 	// that claim were refused, the claim and the snapshot would wait for each other.
-	awaited := facts.Claim.Namespace == facts.Snapshot.Namespace && Pending(facts.Claim)
-	if !protected && !awaited {
+	isKeptForClaim := facts.Claim.Namespace == facts.Snapshot.Namespace && Pending(facts.Claim)
+	if !hasFinalizer && !isKeptForClaim {
 		return false
 	}
 
@@ -134,25 +139,25 @@ func checkContent(facts SnapshotFacts) error {
 	return nil
 }
 
-// checkMode returns an error if the claim changes the volume mode without permission. Otherwise a
-// user could write arbitrary data to a block device, and have the kernel mount it as a file system.
+// checkMode returns an error if the claim changes the volume mode without permission. Such a change
+// lets a user write arbitrary data to a block device, and have the kernel mount it as a file system.
 func checkMode(facts SnapshotFacts) error {
-	from := facts.Content.Spec.SourceVolumeMode
-	to := facts.Claim.Spec.VolumeMode
-	if !facts.PreventModeConversion || from == nil || to == nil || *from == *to {
+	sourceMode := facts.Content.Spec.SourceVolumeMode
+	requestedMode := facts.Claim.Spec.VolumeMode
+	if !facts.PreventModeConversion || sourceMode == nil || requestedMode == nil || *sourceMode == *requestedMode {
 		return nil
 	}
 
 	value, found := facts.Content.Annotations[wellknown.AnnAllowVolumeModeChange]
 	allowed, err := strconv.ParseBool(value)
-	var why error
+	var cause error
 	switch {
 	case !found:
-		why = errors.New("annotation is not present")
+		cause = errors.New("annotation is not present")
 	case err != nil:
-		why = fmt.Errorf("annotation is not a boolean: %w", err)
+		cause = fmt.Errorf("annotation is not a boolean: %w", err)
 	case !allowed:
-		why = errors.New("annotation is set to false")
+		cause = errors.New("annotation is set to false")
 	default:
 		return nil
 	}
@@ -160,5 +165,5 @@ func checkMode(facts SnapshotFacts) error {
 	// End-to-end tests of drivers match the text up to "do so" in events.
 	return fmt.Errorf(
 		"requested volume %s/%s modifies the mode of the source volume but does not have permission to do so: on snapshotcontent %s the %s %w",
-		facts.Claim.Namespace, facts.Claim.Name, facts.Content.Name, wellknown.AnnAllowVolumeModeChange, why)
+		facts.Claim.Namespace, facts.Claim.Name, facts.Content.Name, wellknown.AnnAllowVolumeModeChange, cause)
 }

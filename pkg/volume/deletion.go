@@ -15,16 +15,18 @@ import (
 // Owned reports whether the driver is responsible for deleting the PersistentVolume. inTree is the
 // in-tree plugin that the driver replaces, or "" if there is none.
 //
-// A PersistentVolume is owned if it was provisioned by or migrated to the driver or that plugin, or
-// if it has the driver's CSI source and no provisioned-by annotation. One with the CSI source of
-// another driver is never owned.
+// A PersistentVolume with the CSI source of another driver is never owned. Any other is owned if its
+// provisioned-by or migrated-to annotation names the driver or the in-tree plugin. It is also owned
+// if it has the driver's CSI source and no provisioned-by annotation, as when it was created by hand.
 func Owned(pv *corev1.PersistentVolume, driver, inTree string) bool {
-	matches := func(name string) bool { return name != "" && (name == driver || name == inTree) }
-	if pv.Spec.CSI != nil && !matches(pv.Spec.CSI.Driver) {
+	isOurs := func(name string) bool { return name != "" && (name == driver || name == inTree) }
+	if pv.Spec.CSI != nil && !isOurs(pv.Spec.CSI.Driver) {
 		return false
 	}
-	provisioner, ok := pv.Annotations[wellknown.AnnProvisionedBy]
-	return (!ok && pv.Spec.CSI != nil) || matches(provisioner) || matches(pv.Annotations[wellknown.AnnMigratedTo])
+
+	provisioner, hasProvisioner := pv.Annotations[wellknown.AnnProvisionedBy]
+	return (!hasProvisioner && pv.Spec.CSI != nil) ||
+		isOurs(provisioner) || isOurs(pv.Annotations[wellknown.AnnMigratedTo])
 }
 
 // FinalizerChange says what to do with wellknown.FinalizerPV, the finalizer that keeps a
@@ -61,23 +63,24 @@ func (c FinalizerChange) String() string {
 //	Delete          any other           any          any        Keep
 //	other           any                 any          present    Remove
 //
-// A terminating PersistentVolume that was never bound does not become Released, so its finalizer
-// would never be removed. The exception is one whose claimRef has a UID. It was provisioned for that
-// claim, and becomes Released when the claim is deleted.
+// A terminating PersistentVolume that was never bound does not become Released, so nothing else would
+// remove its finalizer. However, if its claimRef has a UID, the PersistentVolume was provisioned for
+// that claim. It becomes Released when the claim is deleted, so it keeps the finalizer.
 func NeededFinalizerChange(pv *corev1.PersistentVolume) FinalizerChange {
-	present := hasFinalizer(pv)
+	isPresent := hasFinalizer(pv)
 	terminating := pv.DeletionTimestamp != nil
-	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	deletesVolume := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+
 	switch {
-	case present && (!deletes || (terminating && neverBound(pv))):
+	case isPresent && (!deletesVolume || (terminating && neverBound(pv))):
 		return RemoveFinalizer
-	case !present && deletes && !terminating && pv.Status.Phase == corev1.VolumeBound:
+	case !isPresent && deletesVolume && !terminating && pv.Status.Phase == corev1.VolumeBound:
 		return AddFinalizer
 	}
 	return KeepFinalizer
 }
 
-// DeletionCheck is a condition for the deletion of the volume of a PersistentVolume.
+// DeletionCheck is a condition that a PersistentVolume must meet before its volume is deleted.
 type DeletionCheck struct {
 	// Type identifies the condition, in CamelCase. It is part of the API, so it must not change.
 	Type string
@@ -162,7 +165,7 @@ func hasFinalizer(pv *corev1.PersistentVolume) bool {
 	return slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
-// DeletionClass returns the name of the StorageClass that DeletionSecret needs, if it needs one.
+// DeletionClass returns the name of the StorageClass that DeletionSecret needs, or "" if it needs none.
 func DeletionClass(pv *corev1.PersistentVolume) string {
 	if _, recorded := recordedSecret(pv); recorded {
 		return ""
@@ -170,12 +173,13 @@ func DeletionClass(pv *corev1.PersistentVolume) string {
 	return storagehelpers.GetPersistentVolumeClass(pv)
 }
 
-// DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The Secret is recorded
-// in annotations of pv, or else named by the StorageClass. class is the one that DeletionClass names,
-// translated to CSI, and claim is the one in claimRef. Each is nil if it does not exist.
+// DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The annotations of pv
+// normally record the Secret. Without them, the parameters of the StorageClass name it. class is the
+// StorageClass that DeletionClass names, translated to CSI, and claim is the claim in the claimRef
+// of pv. Both are nil if they do not exist.
 //
-// If the class or the claimRef is needed but missing, ref is nil and note says so. An error means
-// that the parameters of the class cannot be resolved, and is not classified with an
+// If the class or the claimRef is needed but missing, ref is nil and note says what is missing. An
+// error means that the parameters of the class cannot be resolved, and is not classified with an
 // outcome.Outcome. secret.ErrNoAnnotation is permanent if the claim does not exist.
 func DeletionSecret(
 	pv *corev1.PersistentVolume, class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim,

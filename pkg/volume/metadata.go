@@ -24,8 +24,9 @@ const (
 	// maxParameterBytes limits the total size of the parameters that come from annotations and
 	// labels. It is the CSI specification's limit for a map.
 	maxParameterBytes = 4 << 10
-	// maxCopiedBytes limits the annotations that are copied to a PersistentVolume (PV). The API server
-	// allows 256 KiB for all annotations, and would refuse the PV only after its volume was created.
+	// maxCopiedBytes limits the annotations that are copied to a PersistentVolume (PV). The API
+	// server allows 256 KiB for all annotations, and would refuse the PV only after its volume was
+	// created.
 	maxCopiedBytes = 192 << 10
 )
 
@@ -83,8 +84,9 @@ func copySelected(selected Keys, from map[string]string) (copied map[string]stri
 }
 
 // NeverSentToDriver reports whether an annotation of a claim is withheld from the driver even if it
-// is selected. That applies to one obsolete annotation, which pre-releases set. The sidecar removes
-// it during provisioning, and the request must not change between retries.
+// is selected. That applies to one obsolete annotation, which pre-releases of the sidecar set. The
+// sidecar removes this annotation during provisioning, so passing it on would change the request
+// between retries.
 func NeverSentToDriver(key string) bool { return key == wellknown.AnnProvisioningInProgress }
 
 // NeverCopiedToPV reports whether a label or annotation is never copied from a claim to its PV. That
@@ -98,8 +100,8 @@ func NeverCopiedToPV(key string) bool {
 	return strings.HasSuffix("."+domain, ".kubernetes.io") || strings.HasSuffix("."+domain, ".k8s.io")
 }
 
-// Keys are patterns for the keys of labels or annotations, as ParseKeys validates them. A pattern is
-// a whole key, or has the form "example.com/*" for all keys with that prefix. Nil matches nothing.
+// Keys is a list of patterns for label or annotation keys, as ParseKeys returns it. A pattern is a
+// whole key, or has the form "example.com/*" for all keys with that prefix. Nil matches nothing.
 type Keys []string
 
 // ParseKeys validates the patterns, and returns them sorted and without duplicates. It returns nil
@@ -112,20 +114,23 @@ func ParseKeys(patterns []string) (Keys, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	keys := Keys(slices.Clone(patterns))
 	slices.Sort(keys)
 	return slices.Compact(keys), nil
 }
 
 func checkPattern(pattern string) error {
+	// To validate a prefix, replace its wildcard with an arbitrary name.
 	key := pattern
 	if prefix, ok := strings.CutSuffix(pattern, "/*"); ok {
 		key = prefix + "/any"
 	}
+
 	if strings.Contains(key, "*") {
 		return fmt.Errorf("%q: the only wildcard is /* after a prefix, as in example.com/*", pattern)
 	}
-	// The prefix of an annotation may have upper-case letters.
+	// The prefix of an annotation may have uppercase letters, which IsQualifiedName would reject.
 	if problems := validation.IsQualifiedName(strings.ToLower(key)); len(problems) > 0 {
 		return fmt.Errorf("%q is neither a key nor a prefix such as example.com/*: %s",
 			pattern, strings.Join(problems, "; "))
@@ -136,7 +141,7 @@ func checkPattern(pattern string) error {
 // Has reports whether a pattern matches the key.
 func (k Keys) Has(key string) bool {
 	return slices.ContainsFunc(k, func(pattern string) bool {
-		prefix, ok := strings.CutSuffix(pattern, "*")
-		return pattern == key || (ok && strings.HasPrefix(key, prefix))
+		prefix, isWildcard := strings.CutSuffix(pattern, "*")
+		return pattern == key || (isWildcard && strings.HasPrefix(key, prefix))
 	})
 }

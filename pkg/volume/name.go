@@ -19,7 +19,7 @@ const (
 )
 
 // CheckNaming returns an error if the values of --volume-name-prefix and --volume-name-uuid-length
-// would produce invalid PersistentVolume names.
+// would produce invalid PersistentVolume names. A uuidLength of -1 stands for the whole UID.
 func CheckNaming(prefix string, uuidLength int) error {
 	if prefix == "" {
 		return errors.New("--volume-name-prefix must not be empty")
@@ -28,6 +28,7 @@ func CheckNaming(prefix string, uuidLength int) error {
 		return fmt.Errorf("--volume-name-uuid-length must be -1 or 1 to 32, but is %d", uuidLength)
 	}
 
+	// Validate a sample name that is as long as the real names.
 	length := min(uuidLength, uidDigits)
 	if uuidLength == -1 {
 		length = uidLength
@@ -54,25 +55,28 @@ func Name(prefix string, uuidLength int, uid types.UID) (string, error) {
 	return prefix + "-" + digits[:min(uuidLength, len(digits))], nil
 }
 
-// NamedAfter reports whether any values of the --volume-name-* flags give this name to the volume of
-// the claim with that UID. Fewer than 8 digits of the UID could match by chance, and do not count.
+// NamedAfter reports whether name ends with a dash and the UID, or with a dash and the first digits
+// of the UID. That is how the volume of a claim is named, whatever the --volume-name-* flags are.
+// Fewer than 8 digits could match by chance, and do not count.
 func NamedAfter(name string, uid types.UID) bool {
 	const minDigits = 8
 	if uid == "" {
 		return false
 	}
-	if before, found := strings.CutSuffix(name, string(uid)); found {
-		return strings.HasSuffix(before, "-")
+	if prefix, found := strings.CutSuffix(name, string(uid)); found {
+		return strings.HasSuffix(prefix, "-")
 	}
 
-	dash := strings.LastIndexByte(name, '-')
-	digits := name[dash+1:]
-	return dash > 0 && len(digits) >= minDigits && strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
+	lastDash := strings.LastIndexByte(name, '-')
+	digits := name[lastDash+1:]
+	return lastDash > 0 && len(digits) >= minDigits &&
+		strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
 }
 
 // UIDIn returns the whole UID at the end of a volume's name, or "" if there is none.
 func UIDIn(name string) types.UID {
 	uid := name[max(0, len(name)-uidLength):]
+	// The UID must follow a dash, and must itself contain four dashes.
 	if len(uid) == len(name) || !strings.HasSuffix(name, "-"+uid) || strings.Count(uid, "-") != uidLength-uidDigits {
 		return ""
 	}

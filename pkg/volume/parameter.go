@@ -12,9 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// reserved has the StorageClass parameters that may use the prefix csi.storage.k8s.io/. They are
-// meant for the sidecar, so Parameters removes them.
-var reserved = map[string]bool{
+// knownReservedKeys has the StorageClass parameters that may use the reserved prefix
+// csi.storage.k8s.io/. They are meant for the sidecar, so Parameters removes them.
+var knownReservedKeys = map[string]bool{
 	wellknown.ParamFSType:                           true,
 	wellknown.ParamSecretName:                       true,
 	wellknown.ParamSecretNamespace:                  true,
@@ -34,9 +34,9 @@ var reserved = map[string]bool{
 	wellknown.ParamControllerModifySecretNamespace:  true,
 }
 
-// Parameters returns the parameters of a StorageClass without those that have the reserved prefix.
-// They are sent with CreateVolume, and with the GetCapacity call by which a node checks that a
-// claim fits. The GetCapacity calls for CSIStorageCapacity objects send all parameters instead.
+// Parameters returns the parameters of a StorageClass without those that have the reserved prefix. The
+// result is sent with CreateVolume, and with the GetCapacity call that checks whether a claim fits on
+// a node. In contrast, the GetCapacity calls for CSIStorageCapacity objects send all parameters.
 //
 // The result is never nil, and the caller may modify it. An unknown parameter with the reserved
 // prefix causes an error that is classified as outcome.Failed.
@@ -47,7 +47,7 @@ func Parameters(parameters map[string]string) (map[string]string, error) {
 		switch {
 		case !strings.HasPrefix(key, wellknown.ReservedPrefix):
 			stripped[key] = value
-		case !reserved[key]:
+		case !knownReservedKeys[key]:
 			unknown = append(unknown, key)
 		}
 	}
@@ -110,8 +110,8 @@ type SecretRefs struct {
 	ControllerModify  *corev1.SecretReference
 }
 
-// ResolveSecrets returns the Secrets that the parameters of a StorageClass name, which need not exist.
-// It returns the first error in the order of the fields, not classified with an outcome.Outcome.
+// ResolveSecrets returns the Secrets that the parameters of a StorageClass name. The Secrets need
+// not exist. It stops at the first error, which is not classified with an outcome.Outcome.
 func ResolveSecrets(parameters map[string]string, names secret.Names) (SecretRefs, error) {
 	var refs SecretRefs
 	for _, field := range []struct {

@@ -60,8 +60,8 @@ func TestParametersRemovesReservedKeys(t *testing.T) {
 		parameters["csi.storage.k8s.io/"+consumer+"secret-name"] = "s"
 		parameters["csi.storage.k8s.io/"+consumer+"secret-namespace"] = "ns"
 	}
-	if listed := len(parameters) - 1; listed != len(reserved) { // "type" belongs to the driver.
-		t.Fatalf("this test lists %d reserved keys, but there are %d", listed, len(reserved))
+	if listed := len(parameters) - 1; listed != len(knownReservedKeys) { // "type" belongs to the driver.
+		t.Fatalf("this test lists %d reserved keys, but there are %d", listed, len(knownReservedKeys))
 	}
 	got, err := Parameters(parameters)
 	if err != nil {
@@ -142,7 +142,7 @@ func TestResolveSecrets(t *testing.T) {
 func TestEverySecretHasReservedParameters(t *testing.T) {
 	t.Parallel()
 	parameters := map[string]string{}
-	for key := range reserved {
+	for key := range knownReservedKeys {
 		if strings.Contains(key, "-secret-") { // The default pair would hide a missing one.
 			parameters[key] = "x"
 		}

@@ -24,15 +24,17 @@ type NameTemplate struct {
 	MaxLength int
 }
 
-// Check returns an error if the template cannot name volumes with that --volume-name-uuid-length.
+// Check returns an error if the template cannot name volumes. uuidLength is the value of
+// --volume-name-uuid-length, and must be -1, which stands for the whole UID.
 func (t NameTemplate) Check(uuidLength int) error {
+	// With an arbitrary namespace and name filled in, only unknown placeholders remain.
 	example := t.expand("a", "a")
 	switch {
 	case strings.ContainsAny(example, "${}"):
 		return fmt.Errorf(
 			"--volume-name-template=%q has an unknown placeholder: the supported placeholders are %s and %s",
 			t.Text, placeholderNamespace, placeholderName)
-	case validPart(example, len(example)) == "":
+	case toDNSSubdomain(example, len(example)) == "":
 		return fmt.Errorf("--volume-name-template=%q has no letter, digit or placeholder", t.Text)
 	case uuidLength != -1:
 		return fmt.Errorf(
@@ -48,22 +50,22 @@ func (t NameTemplate) Check(uuidLength int) error {
 	return nil
 }
 
-// Name returns the name of the claim's volume and PersistentVolume: the expanded template, made
-// valid and shortened to fit, a dash, and the whole UID. Check must have accepted the template. An
-// empty UID causes an error that is classified as outcome.Failed.
+// Name returns the name of the claim's volume and PersistentVolume. It consists of the expanded
+// template, a dash, and the whole UID. The expanded template is made valid and shortened to fit. Check
+// must have accepted the template. An empty UID causes an error that is classified as outcome.Failed.
 func (t NameTemplate) Name(claim *corev1.PersistentVolumeClaim) (string, error) {
-	part := validPart(t.expand(claim.Namespace, claim.Name), t.MaxLength-len("-")-len(claim.UID))
-	return Name(part, -1, claim.UID)
+	prefix := toDNSSubdomain(t.expand(claim.Namespace, claim.Name), t.MaxLength-len("-")-len(claim.UID))
+	return Name(prefix, -1, claim.UID) // -1 selects the whole UID.
 }
 
 func (t NameTemplate) expand(namespace, name string) string {
 	return strings.ReplaceAll(strings.ReplaceAll(t.Text, placeholderNamespace, namespace), placeholderName, name)
 }
 
-// validPart turns text into a DNS subdomain of at most limit characters, by lowering its case and
-// replacing invalid characters with dashes. It returns "" if text has no letter and no digit.
-func validPart(text string, limit int) string {
-	part := []byte(strings.Trim(strings.Map(func(r rune) rune {
+// toDNSSubdomain turns text into a DNS subdomain of at most limit characters. It converts text to
+// lowercase, and replaces invalid characters with dashes. It returns "" if text has no letter or digit.
+func toDNSSubdomain(text string, limit int) string {
+	name := []byte(strings.Trim(strings.Map(func(r rune) rune {
 		if isAlphanumeric(r) || r == '.' {
 			return r
 		}
@@ -71,12 +73,14 @@ func validPart(text string, limit int) string {
 	}, strings.ToLower(text)), "-."))
 
 	// A dot is valid only between letters or digits. After the trimming, each dot has two neighbors.
-	for i, c := range part {
-		if c == '.' && (!isAlphanumeric(rune(part[i-1])) || !isAlphanumeric(rune(part[i+1]))) {
-			part[i] = '-'
+	for i, c := range name {
+		if c == '.' && (!isAlphanumeric(rune(name[i-1])) || !isAlphanumeric(rune(name[i+1]))) {
+			name[i] = '-'
 		}
 	}
-	return strings.TrimRight(string(part[:max(0, min(limit, len(part)))]), "-.")
+
+	// Shortening the name can leave a dash or a dot at its end.
+	return strings.TrimRight(string(name[:max(0, min(limit, len(name)))]), "-.")
 }
 
 func isAlphanumeric(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
