@@ -62,7 +62,7 @@ func TestCallsWait(t *testing.T) {
 		p    Calls
 		want time.Duration
 	}{
-		"no unanswered call": {Calls{since: now}, 0},
+		"no unanswered call": {Calls{mayRunSince: now}, 0},
 		"just recovered":     {unknownCalls(now), 30 * time.Second},
 		"a call 7 s ago":     {unknownCalls(now.Add(-7 * time.Second)), 23 * time.Second},
 		"a call long ago":    {unknownCalls(now.Add(-time.Hour)), 0},

@@ -54,6 +54,7 @@ func checkTranslation(facts Facts, settings Settings, plan *Plan) error {
 	if facts.TranslateErr != nil {
 		return failed("storage class translation of %q from %s: %w", facts.Class.Name, settings.InTree, facts.TranslateErr)
 	}
+	// A class that needs no translation is the same object in both fields.
 	plan.Translated = facts.Translated != facts.Class
 	return nil
 }
@@ -93,20 +94,22 @@ func checkSelector(facts Facts, _ Settings, _ *Plan) error {
 	return nil
 }
 
-// setName names the volume, unless the plan has a name from an earlier request. A PersistentVolume
-// of another claim with that name is an error, except while an earlier call may still be running.
+// setName names the volume, unless the plan already has a name from an earlier request.
 func setName(facts Facts, settings Settings, plan *Plan) error {
 	name, err := settings.ClaimVolumeName(facts.Claim)
 	if err != nil {
 		return err
 	}
 
+	// It is an error if a PersistentVolume of another claim has the name. The check is skipped while
+	// an earlier call may still be running (facts.Outstanding).
 	if pv := facts.ExistingPV; pv != nil && !facts.Outstanding &&
 		(pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != facts.Claim.UID) {
 		return failed(
 			"the volume name %q is taken by a PersistentVolume of another PVC: raise --volume-name-uuid-length",
 			name)
 	}
+
 	plan.Request.Name = cmp.Or(plan.VolumeName(), name)
 	return nil
 }
@@ -121,7 +124,7 @@ func setVolumeCapabilities(facts Facts, settings Settings, plan *Plan) (err erro
 }
 
 func setSize(facts Facts, _ Settings, plan *Plan) error {
-	size, _ := source.RequestBytes(facts.Claim)
+	size, _ := source.RequestBytes(facts.Claim) // The size is 0 if the claim requests none.
 	plan.Request.CapacityRange = &csi.CapacityRange{RequiredBytes: size}
 	return nil
 }
@@ -192,7 +195,8 @@ func setTopology(facts Facts, settings Settings, plan *Plan) error {
 		reason := ReasonTopology
 		if errors.Is(facts.RequirementErr, topology.ErrNodeGone) {
 			reason = ReasonNodeGone
-			// While an earlier call may be running, a request for another node could leak its volume.
+			// The scheduler may select another node, but not while an earlier call may be running. A
+			// request for another node could leak the volume of that call.
 			if !facts.Outstanding {
 				result = outcome.Reschedule
 			}
@@ -240,10 +244,10 @@ func setMetadata(facts Facts, settings Settings, plan *Plan) (err error) {
 		return err
 	}
 
-	if ofClass := delay.ForNewVolume(facts.Claim, facts.Class); ofClass != nil {
+	if delayAnnotations := delay.ForNewVolume(facts.Claim, facts.Class); delayAnnotations != nil {
 		// This overrides nothing, because the sidecar's own keys are never copied from a claim.
-		maps.Copy(ofClass, plan.Annotations)
-		plan.Annotations = ofClass
+		maps.Copy(delayAnnotations, plan.Annotations)
+		plan.Annotations = delayAnnotations
 	}
 	return nil
 }
@@ -259,6 +263,7 @@ func setAttributesClass(facts Facts, settings Settings, plan *Plan) error {
 		return failed("VolumeAttributesClass %q is for driver %q, not for %q",
 			plan.VACName, facts.VAC.DriverName, settings.Driver)
 	}
+
 	plan.VAC = facts.VAC
 	plan.Request.MutableParameters = facts.VAC.Parameters
 	return nil

@@ -26,7 +26,7 @@ type DeletionDelay struct {
 	// Until is when the delay ends.
 	Until time.Time
 	// FromSeen reports that the PersistentVolume does not say when it was released. The delay then
-	// counts from when the release was seen, and begins again after a restart.
+	// counts from when this process first saw the release, so it begins again after a restart.
 	FromSeen bool
 	// Err is set if the annotation is not a usable duration. The volume is kept until that is fixed.
 	Err error
@@ -42,50 +42,52 @@ func (s Settings) DeletionDelay(
 		return DeletionDelay{}
 	}
 
-	d := s.configuredDelay(pv, class)
-	switch released := pv.Status.LastPhaseTransitionTime; {
-	case d.Err != nil:
+	result := s.configuredDelay(pv, class)
+	switch releasedAt := pv.Status.LastPhaseTransitionTime; {
+	case result.Err != nil:
 		// An invalid delay has no end.
-	case d.Duration == 0:
+	case result.Duration == 0:
 		// There is no wait, even if the API server's clock puts the release in the future.
 		return DeletionDelay{}
-	case released.IsZero():
-		d.Until = seen.Add(d.Duration)
-		d.FromSeen = true
+	case releasedAt.IsZero():
+		result.Until = seen.Add(result.Duration)
+		result.FromSeen = true
 	default:
-		d.Until = released.Add(d.Duration)
+		result.Until = releasedAt.Add(result.Duration)
 	}
-	return d
+	return result
 }
 
-// configuredDelay returns the delay that applies to pv, without computing its end. The annotation
-// of the class takes precedence. Without it, the longer of the PersistentVolume's annotation and
-// the flag applies, because a class or a flag that merely goes missing must not permit a deletion.
+// configuredDelay returns the delay that applies to pv, without computing its end.
 func (s Settings) configuredDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) DeletionDelay {
-	// An earlier release that didn't understand delays in days may have kept this volume without a
+	// An earlier release didn't understand delays in days, and may have kept this volume without a
 	// time limit. Those days may have passed long ago, and an upgrade must not delete anything.
 	if delay.PredatesDays(pv, class) {
-		d, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
-		d.Duration = 0
-		d.Err = fmt.Errorf(
+		unlimited, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta)
+		unlimited.Duration = 0
+		unlimited.Err = fmt.Errorf(
 			"the volume is kept: %s is %.50q, which an earlier release treated as unlimited. Write that value, or the value of its class, in hours, "+
 				"such as 168h; the data is then deleted immediately if the volume was released longer ago",
-			d.Source, d.Value)
-		return d
+			unlimited.Source, unlimited.Value)
+		return unlimited
 	}
 
+	// The annotation of the class takes precedence.
 	if class != nil {
 		if ofClass, annotated := annotatedDelay("StorageClass", &class.ObjectMeta); annotated {
 			return ofClass
 		}
 	}
+
+	// Otherwise, the PersistentVolume's annotation or the flag applies, whichever is longer. A class or
+	// a flag that merely goes missing must not permit a deletion. A missing annotation counts as zero.
 	if ofPV, _ := annotatedDelay("PersistentVolume", &pv.ObjectMeta); ofPV.Err != nil || ofPV.Duration > s.DeleteDelay {
 		return ofPV
 	}
 	return DeletionDelay{Duration: s.DeleteDelay, Source: "--delete-delay", Value: s.DeleteDelay.String()}
 }
 
-// annotatedDelay returns the delay in the annotation of an object of that kind, if it has one.
+// annotatedDelay returns the delay in owner's annotation, if it has one. kind is used in messages.
 func annotatedDelay(kind string, owner *metav1.ObjectMeta) (d DeletionDelay, annotated bool) {
 	if d.Value, annotated = owner.Annotations[wellknown.AnnDeleteDelay]; !annotated {
 		return d, false

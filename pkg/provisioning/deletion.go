@@ -26,15 +26,17 @@ type DeletionFacts struct {
 	// Claim is the claim that PV was bound to, or nil if it does not exist.
 	Claim *corev1.PersistentVolumeClaim
 
-	// SameHandle has all PersistentVolumes with the volume of PV, including PV. The controllers
-	// leave this field and the next three empty, because package guard checks for shared volumes.
+	// SameHandle, UnsavedPV, Volume and SamePlace describe the volumes that may share data with PV.
+	// The controllers leave these fields empty, because package guard checks for shared volumes.
+
+	// SameHandle has all PersistentVolumes with the same volume handle as PV, including PV itself.
 	SameHandle []*corev1.PersistentVolume
 	// UnsavedPV is the name of a PersistentVolume that is being created for the volume, if any.
 	UnsavedPV string
 	// Volume is the volume of PV.
 	Volume Volume
-	// SamePlace has the volumes with other handles that may share its data, and the volumes with
-	// the same handle that are waiting for their delete delay.
+	// SamePlace has the volumes with other handles that may share data with PV. It also has the
+	// volumes with the same handle that are waiting for their delete delay.
 	SamePlace []Volume
 
 	// Node is the node of this process with --node-deployment, and is otherwise empty.
@@ -110,12 +112,12 @@ func checkPVTranslation(facts DeletionFacts, settings Settings, translator Trans
 		deletion.AsCSI = asCSI
 	}
 
-	switch source := deletion.AsCSI.Spec.CSI; {
-	case source == nil:
+	switch csiSource := deletion.AsCSI.Spec.CSI; {
+	case csiSource == nil:
 		return fmt.Errorf("PersistentVolume %s has no CSI source", facts.PV.Name)
-	case !settings.Serves(source.Driver):
+	case !settings.Serves(csiSource.Driver):
 		return fmt.Errorf("PersistentVolume %s is translated to a volume of driver %q, not of %q",
-			facts.PV.Name, source.Driver, settings.Driver)
+			facts.PV.Name, csiSource.Driver, settings.Driver)
 	}
 	return nil
 }
@@ -153,14 +155,15 @@ func setDeletionSecret(facts DeletionFacts, settings Settings, translator Transl
 	}
 
 	ref, note, err := volume.DeletionSecret(facts.PV, class, facts.Claim)
-	switch allowed := settings.DeletionSecretNamespaces; {
+	switch allowedNamespaces := settings.DeletionSecretNamespaces; {
 	case errors.Is(err, secret.ErrNoAnnotation):
-		// The name of the Secret came from an annotation of the claim, which was deleted with it.
+		// The Secret's name depends on an annotation that the claim lacks, usually because the claim
+		// is gone. The call is made without a Secret.
 		deletion.Note = err.Error()
 		deletion.Warning = fmt.Errorf("deleting PersistentVolume %s without a secret: %w", facts.PV.Name, err)
 	case err != nil:
 		return fmt.Errorf("secret for deleting PersistentVolume %s: %w", facts.PV.Name, err)
-	case ref != nil && len(allowed) > 0 && !slices.Contains(allowed, ref.Namespace):
+	case ref != nil && len(allowedNamespaces) > 0 && !slices.Contains(allowedNamespaces, ref.Namespace):
 		deletion.Warning = fmt.Errorf(
 			"secret %s/%s is not read: its namespace is not among --deletion-secret-namespaces; deleting without a secret",
 			ref.Namespace, ref.Name)
@@ -174,9 +177,9 @@ func setDeletionSecret(facts DeletionFacts, settings Settings, translator Transl
 // ErrClaimExists means that a PersistentVolume is Released although its claim exists.
 var ErrClaimExists = errors.New("the volume is not deleted while its PVC exists")
 
-// CheckUnclaimed returns ErrClaimExists if the claim may be using the volume, or requests it by
-// name. claim is in the namespace of pv's claimRef, or is nil. The phase Released doesn't prove
-// that a volume is unclaimed, because it lags behind when claimRef is changed to another claim.
+// CheckUnclaimed returns ErrClaimExists if the claim may be using the volume of pv, or requests pv by
+// name. claim is in the namespace of pv's claimRef, or is nil. The phase Released doesn't prove that
+// a volume is unclaimed, because the phase lags behind when claimRef is changed to another claim.
 func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) error {
 	if claim == nil || pv.Spec.ClaimRef == nil {
 		return nil
@@ -184,17 +187,18 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 
 	if claim.UID != pv.Spec.ClaimRef.UID {
 		if claim.Spec.VolumeName != pv.Name || s.isPopulatorHelper(claim, pv) {
+			// This is not the claim in claimRef, and it doesn't want the data, so it is no obstacle.
 			return nil
 		}
-		// A claim that was restored from a backup has a new UID, so Kubernetes does not bind it.
-		// Its user wants the data back.
+		// The claim requests pv but has another UID, as after a restore from a backup. Kubernetes
+		// does not bind the two, but the user wants the data back, so the volume must be kept.
 		return fmt.Errorf(
 			"%w: PVC %s/%s requests PersistentVolume %s. A file restore into that PVC would overwrite the data. To bind the two, run: %s",
 			ErrClaimExists, claim.Namespace, claim.Name, pv.Name, hint.Command(remedy.Bind(pv, claim)))
 	}
 
-	// A claim that was bound to another volume while this one was being created for it has never
-	// used this one, and never can.
+	// If pv was created for this claim, but the claim was bound to another volume in the meantime,
+	// the claim has never used pv and never can. The volume may then be deleted.
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
 	if boundElsewhere && s.NamedForItsClaim(pv) {
 		return nil
@@ -202,16 +206,17 @@ func (s Settings) CheckUnclaimed(pv *corev1.PersistentVolume, claim *corev1.Pers
 	return fmt.Errorf("%w: PersistentVolume %s refers to PVC %s/%s", ErrClaimExists, pv.Name, claim.Namespace, claim.Name)
 }
 
-// isPopulatorHelper reports whether claim is the helper through which a volume populator created
-// the volume, before handing it to the claim in claimRef. A helper has a name like prime-<UID>. It
-// can stay behind in the phase Lost, although nobody wants the data back.
+// isPopulatorHelper reports whether claim is the temporary claim of a volume populator. A populator
+// creates the volume through such a claim, and then hands the volume to the claim in claimRef. The
+// temporary claim has a name like prime-<UID of the target claim>. It can stay behind in the phase
+// Lost, although nobody wants the data back.
 func (s Settings) isPopulatorHelper(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
-	helper := &corev1.ObjectReference{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID}
-	target := string(pv.Spec.ClaimRef.UID)
-	return target != "" && strings.HasSuffix(claim.Name, target) && s.isNamedFor(pv.Name, helper)
+	helperRef := &corev1.ObjectReference{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID}
+	targetUID := string(pv.Spec.ClaimRef.UID)
+	return targetUID != "" && strings.HasSuffix(claim.Name, targetUID) && s.isNamedFor(pv.Name, helperRef)
 }
 
-// EventDeletionWaits returns the event for a deletion that waits for something that needs no repair.
+// EventDeletionWaits returns the event for a deletion that has to wait, although nothing is wrong.
 func EventDeletionWaits(cause error) Event {
 	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
 }

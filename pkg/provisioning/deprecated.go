@@ -91,35 +91,38 @@ func checkUnshared(facts DeletionFacts, _ Settings, _ Translator, deletion *Dele
 	return CheckUnused(toDelete, others)
 }
 
-// checkSavedUnused implements CheckUnused for a volume that has a PersistentVolume. If another
-// volume with the same data is retained, that takes precedence over any reason to wait.
-func checkSavedUnused(toDelete Volume, others []Volume) (wait error) {
-	var retained error
+// checkUnusedWithPV implements CheckUnused for a volume that has a PersistentVolume. If another
+// volume with the same data has the reclaim policy Retain, it returns a RetainedError. That error
+// takes precedence over any reason to wait.
+func checkUnusedWithPV(toDelete Volume, others []Volume) (waitErr error) {
+	var retainedErr error
 	for _, other := range others {
-		saved := other.PV != nil
-		if isItself := saved && toDelete.PV.UID == other.PV.UID; isItself || !toDelete.SharesData(other) {
+		hasPV := other.PV != nil
+		if isItself := hasPV && toDelete.PV.UID == other.PV.UID; isItself || !toDelete.SharesData(other) {
 			continue
 		}
 
 		sameHandle := toDelete.Handle == other.Handle
-		switch retains := saved && other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
+		switch retains := hasPV && other.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain; {
 		case retains && sameHandle:
 			return &RetainedError{handle: toDelete.Handle, pv: other.Name}
 		case retains:
-			retained = &RetainedError{handle: toDelete.Handle, pv: other.Name, samePlace: true}
-		case !saved, !volume.ShouldDelete(other.PV):
+			// The volumes may only share a directory. Keep looking for one with the same handle.
+			retainedErr = &RetainedError{handle: toDelete.Handle, pv: other.Name, samePlace: true}
+		case !hasPV, !volume.ShouldDelete(other.PV):
 			// The other volume is still being created, or is not ready to be deleted.
-			wait = errors.New(sharing(toDelete.Handle, other.Name, !sameHandle) + " and is not deleted before that one is")
-		case other.Delayed && wait == nil:
-			wait = fmt.Errorf("%s, which %w", sharing(toDelete.Handle, other.Name, !sameHandle), ErrDelayed)
+			waitErr = errors.New(sharingMessage(toDelete.Handle, other.Name, !sameHandle) +
+				" and is not deleted before that one is")
+		case other.Delayed && waitErr == nil:
+			waitErr = fmt.Errorf("%s, which %w", sharingMessage(toDelete.Handle, other.Name, !sameHandle), ErrDelayed)
 		}
 	}
-	return cmp.Or(retained, wait)
+	return cmp.Or(retainedErr, waitErr)
 }
 
-// sharing returns a message that says that a volume shares its data with a PersistentVolume.
+// sharingMessage returns a message that says that a volume shares its data with a PersistentVolume.
 // samePlace means that they may share a directory, rather than a handle.
-func sharing(handle, pv string, samePlace bool) string {
+func sharingMessage(handle, pv string, samePlace bool) string {
 	if samePlace {
 		return fmt.Sprintf("volume %q may have the same directory as PersistentVolume %s", handle, pv)
 	}
@@ -127,8 +130,8 @@ func sharing(handle, pv string, samePlace bool) string {
 }
 
 // RetainedError means that another PersistentVolume with the reclaim policy Retain has the same
-// volume. That policy decides about the data, so the released PersistentVolume is removed without
-// DeleteVolume. If it waited instead, the volume would be deleted once the other one is removed.
+// volume. The data must be kept, so the released PersistentVolume is removed without DeleteVolume.
+// If the deletion merely waited, it would go ahead once the retained PersistentVolume is removed.
 //
 // Deprecated: The deleter no longer uses this error. Only CheckUnused and PlanDeletion return it.
 type RetainedError struct {
@@ -138,11 +141,11 @@ type RetainedError struct {
 }
 
 func (e *RetainedError) Error() string {
-	return sharing(e.handle, e.pv, e.samePlace) + ", whose reclaim policy is Retain"
+	return sharingMessage(e.handle, e.pv, e.samePlace) + ", whose reclaim policy is Retain"
 }
 
 // SamePlace reports whether the other PersistentVolume may share the directory, but has a different
-// handle. No PersistentVolume will then have this handle.
+// handle. In that case, no PersistentVolume is left with the handle of the kept volume.
 func (e *RetainedError) SamePlace() bool { return e.samePlace }
 
 // ErrDelayed means that a volume can't be deleted yet, because another PersistentVolume with the
@@ -183,5 +186,5 @@ func EventRetained(cause *RetainedError) Event {
 func AtWork(s State) bool {
 	_, calling := s.(Creating)
 	open, isOpen := s.(Uncertain)
-	return calling || isOpen && !open.Calls.idle
+	return calling || isOpen && !open.Calls.driverIdle
 }

@@ -16,8 +16,8 @@
 //   - step_open.go continues an open operation, which is one whose volume may exist although its
 //     calls have failed. It relies on calls.go, replan.go and rejected.go.
 //
-// provisioner/doc.go defines the terms, and traces a call that times out through these files.
-// docs/design/operations.md has the rules and their reasons.
+// controllers/provisioner/doc.go defines the terms, and traces a call that times out through these
+// files. docs/design/operations.md has the rules and their reasons.
 //
 // The volume that the driver has returned:
 //

@@ -19,15 +19,16 @@ type Event struct {
 	Type    string
 	Reason  string
 	Message string
-	// FromProvisioner makes external-provisioner the source component, instead of the driver. The
-	// spam filter of client-go counts events by source, so such an event is not dropped after many
-	// failures of its claim.
+
+	// FromProvisioner sets the source component of the event to external-provisioner, instead of the
+	// driver. The spam filter of client-go limits the events of each source separately, so it
+	// doesn't drop this event even if the claim has had many failures.
 	FromProvisioner bool
 	// BeginsAttempt marks the start of an attempt. With --quiet-events, only the first such event
 	// of a claim is recorded.
 	BeginsAttempt bool
-	// Secondary marks a Warning other than the failure of a provisioning attempt. With --quiet-events,
-	// the two kinds are compared separately, so that alternating ones still count as repeats.
+	// Secondary marks a Warning that is not the main failure of an attempt. --quiet-events compares
+	// secondary Warnings only with each other, so it recognizes repeats even if the two kinds alternate.
 	Secondary bool
 }
 
@@ -41,20 +42,20 @@ func EventProvisioning(claim *corev1.PersistentVolumeClaim) Event {
 	}
 }
 
-// EventInProgress returns the event that --quiet-events records once for a slow claim. failure is
-// the last error message, if any. calling reports that a CreateVolume call is running.
-func EventInProgress(claim *corev1.PersistentVolumeClaim, since time.Duration, failure string, calling bool) Event {
-	state := failure
+// EventInProgress returns the event that --quiet-events records once if provisioning takes long.
+// lastError is the last failure, if any. calling reports that a CreateVolume call is running.
+func EventInProgress(claim *corev1.PersistentVolumeClaim, elapsed time.Duration, lastError string, calling bool) Event {
+	state := lastError
 	switch {
-	case failure == "":
+	case lastError == "":
 		state = "waiting for the driver"
 	case calling:
-		state = "waiting for the driver again, after " + failure
+		state = "waiting for the driver again, after " + lastError
 	}
 	return Event{
 		Type:    corev1.EventTypeNormal,
 		Reason:  "Provisioning",
-		Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), since, state),
+		Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), elapsed, state),
 	}
 }
 
@@ -137,9 +138,9 @@ func EventStuck(driver, volumeName, cause string) Event {
 
 // eventForgotten is for an operation that an administrator has ended. handle is empty if unknown.
 func eventForgotten(driver, volumeName, handle string) Event {
-	volume := fmt.Sprintf("a volume %q", volumeName)
+	description := fmt.Sprintf("a volume %q", volumeName)
 	if handle != "" {
-		volume += fmt.Sprintf(" with the handle %q", handle)
+		description += fmt.Sprintf(" with the handle %q", handle)
 	}
 	return Event{
 		Type:            corev1.EventTypeWarning,
@@ -147,7 +148,7 @@ func eventForgotten(driver, volumeName, handle string) Event {
 		FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"The CreateVolume operation for this PVC was ended by an administrator. Driver %s may have %s without a PersistentVolume",
-			driver, volume),
+			driver, description),
 	}
 }
 

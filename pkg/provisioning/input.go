@@ -52,11 +52,13 @@ type (
 // These inputs are about CreateVolume calls and their retries.
 type (
 	// Observed means that the claim of an open operation has been read again. An operation is open
-	// once a call has ended without a final answer, so that its volume may exist. If the class of
-	// an Unsaved operation has changed, this input replaces PVRefused and reopens the operation.
+	// once a call has ended without a final answer, so that its volume may exist.
+	//
+	// An operation in the state Unsaved gets this input instead of PVRefused if its StorageClass has
+	// changed. The operation is then open again.
 	Observed struct {
 		Standing Standing
-		// Plan is what a Living claim asks for now, or nil if no plan can be made.
+		// Plan is what the claim asks for now, if Standing is Living and a plan can be made.
 		Plan *Plan
 		// Err is why no plan can be made. It is set only if the recorded request is unwanted too.
 		Err          error
@@ -70,7 +72,7 @@ type (
 		topology topologyState
 	}
 
-	// Retried is the result of a successful PrepareCall, and has the same fields.
+	// Retried is the result of a successful PrepareCall. Its fields are explained there.
 	Retried struct {
 		Plan     *Plan
 		Replaces bool
@@ -142,8 +144,8 @@ type (
 	}
 
 	// VolumeInUse means that the volume must be neither saved nor deleted. Either it belongs to
-	// another PersistentVolume, or it is unusable and may hold older data. An orphaned operation
-	// also gets this input if another PersistentVolume has its directory.
+	// another PersistentVolume, or it is unusable and may hold older data. If the claim no longer
+	// needs the volume, it is enough that another PersistentVolume has the same directory.
 	VolumeInUse struct {
 		// Err is the cause. If it is outcome.Slow, a claim that still needs a volume becomes Blocked.
 		Err error

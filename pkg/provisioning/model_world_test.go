@@ -341,7 +341,7 @@ func (w *world) pass(day bool) {
 		}
 	}
 	w.state = changeOperation(w.state, func(op *Operation) {
-		age(&op.Calls.since, &op.cutOffAt, &op.nodeGoneSince)
+		age(&op.Calls.mayRunSince, &op.cutOffAt, &op.nodeGoneSince)
 		op.notBefore = time.Time{}
 		if day || op.repeatUntil.Before(epoch.Add(maxRequestAge)) {
 			age(&op.repeatUntil)

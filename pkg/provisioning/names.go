@@ -18,14 +18,15 @@ func (s Settings) ClaimVolumeName(claim *corev1.PersistentVolumeClaim) (string, 
 	return s.VolumeName(claim.UID)
 }
 
-// VolumeName returns the name that a volume gets from the prefix and its claim's UID. That is also
-// the name of the lock that is held while the volume is created, even if a template names it.
+// VolumeName returns the name that a volume gets from the prefix and its claim's UID. The sidecar
+// holds a lock with this name while it creates the volume, even if a template names the volume.
 func (s Settings) VolumeName(claimUID types.UID) (string, error) {
 	return volume.Name(s.VolumeNamePrefix, s.VolumeNameUUIDLength, claimUID)
 }
 
-// LockNames returns the locks to hold so that the volume of pv isn't being created meanwhile: those
-// of its name, of the claim that it was created for, and of the claim that it refers to now.
+// LockNames returns the names of the locks that a caller must hold to be sure that the volume of pv
+// isn't being created at the same time. There are up to three: the name of pv, the lock of the claim
+// that pv was created for, and the lock of the claim that pv refers to now.
 func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	names := []string{pv.Name}
 	uids := []types.UID{volume.UIDIn(pv.Name)}
@@ -34,6 +35,7 @@ func (s Settings) LockNames(pv *corev1.PersistentVolume) []string {
 	}
 
 	for _, uid := range uids {
+		// VolumeName fails only for an empty UID, which has no lock.
 		if name, err := s.VolumeName(uid); err == nil && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -58,6 +60,7 @@ func (s Settings) HasEarlierName(pv *corev1.PersistentVolume) bool {
 	return ref != nil && !s.hasCurrentName(pv.Name, ref) && volume.NamedAfter(pv.Name, ref.UID)
 }
 
+// hasCurrentName reports whether the current flags give this name to the volume of the claim in ref.
 func (s Settings) hasCurrentName(pvName string, ref *corev1.ObjectReference) bool {
 	var claim corev1.PersistentVolumeClaim
 	claim.Namespace = ref.Namespace

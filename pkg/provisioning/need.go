@@ -38,16 +38,16 @@ type Candidate struct {
 type needCheck struct {
 	Check
 	holds func(s Settings, c Candidate) bool
-	// otherwise is the result if the condition does not hold. It defaults to NoVolume.
-	otherwise Need
-	// ignored, if set, is the reason for the metric of ignored claims in that case.
+	// needIfFalse is the result if the condition does not hold. It defaults to NoVolume.
+	needIfFalse Need
+	// ignored, if set, is the metric label for a claim that is ignored because this check fails.
 	ignored IgnoreReason
 	// cause returns why the condition does not hold.
 	cause func(s Settings, c Candidate) string
 }
 
-// needChecks lists the conditions in order. Each relies on those before it. A claim that fails with
-// NoVolume gets no event and no retry. CONTRIBUTING.md says how to add one, and what bypasses them.
+// needChecks lists the conditions in order. Each relies on the earlier ones. The result NoVolume
+// causes no event and no retry. CONTRIBUTING.md says how to add a check, and what bypasses them.
 var needChecks = []needCheck{
 	{
 		Check: Check{"ClaimUnbound", "the PVC is not bound"},
@@ -59,7 +59,7 @@ var needChecks = []needCheck{
 	{
 		Check: Check{"ProvisionerMatches", "the PVC names this driver as its provisioner"},
 		holds: func(s Settings, c Candidate) bool { return s.Ours(c.Claim) },
-		cause: otherProvisioner,
+		cause: explainOtherProvisioner,
 	},
 	{
 		Check: Check{"ClaimNotDeleted", "the PVC is not being deleted"},
@@ -69,10 +69,10 @@ var needChecks = []needCheck{
 		},
 	},
 	{
-		Check:     Check{"StorageClassExists", "the StorageClass exists"},
-		holds:     func(_ Settings, c Candidate) bool { return c.Class != nil },
-		otherwise: MissingClass,
-		cause:     missingClass,
+		Check:       Check{"StorageClassExists", "the StorageClass exists"},
+		holds:       func(_ Settings, c Candidate) bool { return c.Class != nil },
+		needIfFalse: MissingClass,
+		cause:       explainMissingClass,
 	},
 	{
 		Check: Check{"NodeSelected", "a node is selected if the StorageClass waits for the first consumer"},
@@ -89,18 +89,18 @@ var needChecks = []needCheck{
 			return c.ExistingPV == nil || c.ExistingPV.Spec.ClaimRef == nil ||
 				c.ExistingPV.Spec.ClaimRef.UID != c.Claim.UID
 		},
-		otherwise: NoVolumeFailed,
-		ignored:   IgnoredBinding,
+		needIfFalse: NoVolumeFailed,
+		ignored:     IgnoredBinding,
 		cause: func(_ Settings, c Candidate) string {
 			return fmt.Sprintf("PersistentVolume %s exists (phase %s) and waits to be bound by kube-controller-manager",
 				c.ExistingPV.Name, c.ExistingPV.Status.Phase)
 		},
 	},
 	{
-		Check:     Check{"StorageClassMatches", "the StorageClass names this driver"},
-		holds:     func(s Settings, c Candidate) bool { return s.Serves(c.Class.Provisioner) },
-		otherwise: NoVolumeFailed,
-		ignored:   IgnoredClass,
+		Check:       Check{"StorageClassMatches", "the StorageClass names this driver"},
+		holds:       func(s Settings, c Candidate) bool { return s.Serves(c.Class.Provisioner) },
+		needIfFalse: NoVolumeFailed,
+		ignored:     IgnoredClass,
 		cause: func(s Settings, c Candidate) string {
 			return fmt.Sprintf("StorageClass %q names provisioner %q, not driver %q",
 				c.Class.Name, c.Class.Provisioner, s.Driver)
@@ -126,7 +126,7 @@ type NeedResult struct {
 func (s Settings) Need(c Candidate) NeedResult {
 	for i := range needChecks {
 		if check := &needChecks[i]; !check.holds(s, c) {
-			return NeedResult{Need: check.otherwise, Passed: i, Cause: check.cause(s, c), Ignored: check.ignored}
+			return NeedResult{Need: check.needIfFalse, Passed: i, Cause: check.cause(s, c), Ignored: check.ignored}
 		}
 	}
 	return NeedResult{Need: NewVolume, Passed: len(needChecks)}
@@ -141,28 +141,28 @@ func (c Candidate) waitsForNode() bool {
 	return WaitsForConsumer(c.Class) && c.Claim.Annotations[wellknown.AnnSelectedNode] == ""
 }
 
-func missingClass(_ Settings, c Candidate) string {
+func explainMissingClass(_ Settings, c Candidate) string {
 	if name := volume.ClassName(c.Claim); name != "" {
 		return fmt.Sprintf("StorageClass %q does not exist", name)
 	}
 	return "the PVC names no StorageClass"
 }
 
-// otherProvisioner explains why a claim does not name this driver as its provisioner.
-func otherProvisioner(s Settings, c Candidate) string {
+// explainOtherProvisioner says why a claim does not name this driver as its provisioner.
+func explainOtherProvisioner(s Settings, c Candidate) string {
 	provisioner := volume.Provisioner(c.Claim)
-	switch to := c.Claim.Annotations[wellknown.AnnMigratedTo]; {
+	switch migratedTo := c.Claim.Annotations[wellknown.AnnMigratedTo]; {
 	case provisioner == "" && c.Class != nil && c.waitsForNode():
 		return fmt.Sprintf(
 			"StorageClass %q waits for the first pod that uses the PVC: kube-controller-manager sets the provisioner when the scheduler has selected a node",
 			c.Class.Name)
 	case provisioner == "" && c.Class == nil:
-		return missingClass(s, c) + ", so kube-controller-manager has not set the provisioner"
+		return explainMissingClass(s, c) + ", so kube-controller-manager has not set the provisioner"
 	case provisioner == "":
 		return "kube-controller-manager has not set the provisioner (annotation " +
 			wellknown.AnnStorageProvisioner + ")"
-	case to != "" && to != s.Driver:
-		return fmt.Sprintf("provisioner %q was migrated to driver %q, not to %q", provisioner, to, s.Driver)
+	case migratedTo != "" && migratedTo != s.Driver:
+		return fmt.Sprintf("provisioner %q was migrated to driver %q, not to %q", provisioner, migratedTo, s.Driver)
 	case provisioner == s.InTree:
 		return fmt.Sprintf(
 			"the provisioner is the in-tree plugin %q, and the PVC was not migrated to driver %q (annotation %s)",

@@ -21,39 +21,41 @@ const generatedDigits = 3
 // delay the deletion of a PersistentVolume.
 func MayBeOlder(request *csi.CreateVolumeRequest, handle string) bool {
 	if strings.Contains(handle, request.GetName()) {
+		// The volume is named after this request, so it is taken to be new.
 		return false
 	}
 
-	// A handle can be composed of several parameters. Blank out the words that each parameter
-	// accounts for, and see whether the rest could be a generated ID.
-	words := lastWords(handle)
-	unexplained := slices.Clone(words)
+	// A handle can be composed of several parameters. Replace each word that comes from a parameter
+	// with "". The remaining words are unexplained, and could be an ID that the driver has generated.
+	handleWords := wordsOfBase(handle)
+	unexplained := slices.Clone(handleWords)
 	for key, value := range request.GetParameters() {
 		if !mayNameVolume(key, value) {
 			continue
 		}
-		phrase := lastWords(value)
-		for start := range len(words) - len(phrase) + 1 {
-			end := start + len(phrase)
-			if slices.Equal(words[start:end], phrase) {
+		valueWords := wordsOfBase(value)
+		for start := range len(handleWords) - len(valueWords) + 1 {
+			end := start + len(valueWords)
+			if slices.Equal(handleWords[start:end], valueWords) {
 				clear(unexplained[start:end])
 			}
 		}
 	}
 
-	hasParameter := slices.Contains(unexplained, "")
-	return hasParameter && countDigits(unexplained) < generatedDigits
+	matchesParameter := slices.Contains(unexplained, "")
+	return matchesParameter && countDigits(unexplained) < generatedDigits
 }
 
-// mayNameVolume reports whether a parameter could be the name of existing storage. File system
-// types and numbers appear in handles for other reasons, and the PersistentVolume's name is new.
+// mayNameVolume reports whether a parameter could be the name of existing storage. File system types
+// and numbers don't count, because handles contain them for other reasons. Nor does the name of the
+// PersistentVolume, because it is new.
 func mayNameVolume(key, value string) bool {
 	isFSType := strings.EqualFold(key, wellknown.DeprecatedParamFSType)
 	return !isFSType && key != wellknown.ParamPVName && strings.ContainsFunc(value, unicode.IsLetter)
 }
 
-// lastWords returns the runs of letters and digits in the last element of a path, in lowercase.
-func lastWords(name string) []string {
+// wordsOfBase returns the runs of letters and digits in the last element of a path, in lowercase.
+func wordsOfBase(name string) []string {
 	isSeparator := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	return strings.FieldsFunc(strings.ToLower(path.Base(name)), isSeparator)
 }

@@ -25,14 +25,15 @@ type SourcePlace struct {
 	OutOfReach bool
 }
 
-// SourcePlace returns where the data source is: within the node affinity of the PersistentVolume to
-// clone, or on the node that a label of the VolumeSnapshotContent names.
+// SourcePlace returns where the data source is. For a clone, that is the node affinity of the source
+// PersistentVolume. For a restore, it is the node in a label of the VolumeSnapshotContent.
 func (f Facts) SourcePlace() SourcePlace {
 	if f.SourcePV != nil {
 		if where := topology.DescribeAffinity(f.SourcePV.Spec.NodeAffinity); where != "" {
 			return SourcePlace{Where: "in " + where, OutOfReach: f.SourceOutOfReach}
 		}
 	}
+
 	if f.Content != nil {
 		if node := f.Content.Labels[wellknown.LabelSnapshotNode]; node != "" {
 			return SourcePlace{
@@ -81,7 +82,7 @@ func (p *Plan) WithSourceNote(err error) error {
 	return fmt.Errorf("%w; %s", err, p.SourceNote())
 }
 
-var aboutSize = regexp.MustCompile(`(?i)\b(size|capacity|smaller)\b`)
+var wordsAboutSize = regexp.MustCompile(`(?i)\b(size|capacity|smaller)\b`)
 
 // mayBeTooSmall reports whether the driver may have refused a clone for being smaller than its
 // source. That can happen if the driver rounded up the size of the source when creating it.
@@ -90,15 +91,17 @@ func (p *Plan) mayBeTooSmall(err error) bool {
 		return false
 	}
 
+	// Drivers report this in different ways: with OutOfRange, with InvalidArgument and a word about
+	// the size, or with any error that quotes the size of the source.
 	code := outcome.Code(err)
-	isInvalidSize := code == codes.InvalidArgument && aboutSize.MatchString(err.Error())
+	isInvalidSize := code == codes.InvalidArgument && wordsAboutSize.MatchString(err.Error())
 	return code == codes.OutOfRange || isInvalidSize ||
 		strings.Contains(err.Error(), strconv.FormatInt(p.SourceBytes, 10))
 }
 
-// EventWaitsForSourceNode returns the event for a claim that is waiting for the sidecar on the node
-// of its data source to take it, with --node-deployment. The source component and the message are
-// the same on all nodes, so that they share one event.
+// EventWaitsForSourceNode returns the event for a claim that waits for the sidecar on the node of
+// its data source, with --node-deployment. The sidecars on all nodes use the same message and the
+// same source component, so that Kubernetes shows one event.
 func EventWaitsForSourceNode(place SourcePlace, limit time.Duration) Event {
 	return Event{
 		Type:            corev1.EventTypeNormal,

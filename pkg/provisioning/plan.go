@@ -31,9 +31,9 @@ type Plan struct {
 	// Source is the claim's data source, or zero if it has none. It gets a finalizer before the call.
 	Source    source.Reference
 	SourceUID types.UID
-	// SourcePlace says where the data source is. It is left out when a Lease records the plan.
+	// SourcePlace says where the data source is. The Lease that records the plan omits this field.
 	SourcePlace SourcePlace
-	// SourceBytes is the capacity of the volume to clone, or zero. It is left out too.
+	// SourceBytes is the capacity of the volume to clone, or zero. A Lease does not record it either.
 	SourceBytes int64
 
 	// FSType is the file system type of the PersistentVolume, if any.
@@ -45,15 +45,17 @@ type Plan struct {
 	// Annotations are the annotations that the PersistentVolume gets from the claim, and those for
 	// the delete delay of its class, if any.
 	Annotations map[string]string
+
 	// SelectedNode is the node that was selected for the claim, if any.
 	SelectedNode string
 	// Reschedulable reports that the scheduler can select another node if this one has no capacity.
 	Reschedulable bool
+
 	// Translated reports that the PersistentVolume is translated to its in-tree form.
 	Translated bool
 	// TopologyReduced reports that the request has only the first preferred term of its topology
-	// requirement, because the whole requirement was too large to be recorded. It must be computed
-	// again before the request is sent.
+	// requirement, because the whole requirement was too large for a Lease. The requirement must be
+	// computed again before the request is sent.
 	TopologyReduced bool
 	// Identity identifies the process that made the plan, and becomes a volume attribute.
 	Identity string
@@ -117,7 +119,7 @@ type Facts struct {
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the claim's StorageClass.
 	Class *storagev1.StorageClass
-	// Translated is the CSI form of Class if that names the in-tree plugin, and is otherwise Class
+	// Translated is the CSI form of Class if Class names the in-tree plugin, and is otherwise Class
 	// itself. It is nil if TranslateErr is set.
 	Translated   *storagev1.StorageClass
 	TranslateErr error
@@ -131,13 +133,14 @@ type Facts struct {
 	// Granted reports that a ReferenceGrant allows the use of Source, or that none is needed.
 	Granted  bool
 	GrantErr error
+
 	// Snapshot and Content are set if the data source is a VolumeSnapshot.
 	Snapshot *snapv1.VolumeSnapshot
 	Content  *snapv1.VolumeSnapshotContent
 	// SourceClaim and SourcePV are set if the data source is a claim. SourcePV is in its CSI form.
 	SourceClaim *corev1.PersistentVolumeClaim
 	SourcePV    *corev1.PersistentVolume
-	// ContentErr is the first error from reading these four objects.
+	// ContentErr is the first error from reading Snapshot, Content, SourceClaim or SourcePV.
 	ContentErr error
 	// SourceOutOfReach reports that SelectedNode is known not to satisfy the node affinity of SourcePV.
 	SourceOutOfReach bool
@@ -159,11 +162,11 @@ type Facts struct {
 	Outstanding bool
 }
 
-// Unread reports whether an object could not be read, so that a later plan may differ. An object
-// that does not exist counts as read, and so does one whose kind the API server does not serve.
+// Unread reports whether an object could not be read, so that a later plan may differ. It is false
+// if an object merely does not exist, or if the API server does not serve VolumeSnapshots at all.
 func (f Facts) Unread() bool {
-	content := f.ContentErr != nil && !errors.Is(f.ContentErr, source.ErrSnapshotsNotServed)
-	return f.GrantErr != nil || content || (f.VACErr != nil && !apierrors.IsNotFound(f.VACErr))
+	isContentUnread := f.ContentErr != nil && !errors.Is(f.ContentErr, source.ErrSnapshotsNotServed)
+	return f.GrantErr != nil || isContentUnread || (f.VACErr != nil && !apierrors.IsNotFound(f.VACErr))
 }
 
 // planCheck is one step in building a plan.
@@ -210,19 +213,19 @@ func PlanChecks() []Check { return checksOf(planChecks, func(c planCheck) Check 
 // change, Reschedule if the selected node does not exist, NotOurs if a populator creates the
 // volume, and Unchanged if a later attempt may succeed.
 func MakePlan(facts Facts, settings Settings) (plan *Plan, passed int, err error) {
-	return makePlan(facts, settings, "")
+	return makeNamedPlan(facts, settings, "")
 }
 
-// makePlan is like MakePlan, but gives the volume this name unless it is empty.
-func makePlan(facts Facts, settings Settings, name string) (plan *Plan, passed int, err error) {
-	p := newPlan(facts, settings)
-	p.Request.Name = name
+// makeNamedPlan is like MakePlan, but gives the volume this name unless name is empty.
+func makeNamedPlan(facts Facts, settings Settings, name string) (plan *Plan, passed int, err error) {
+	draft := newPlan(facts, settings)
+	draft.Request.Name = name
 	for i := range planChecks {
-		if err := planChecks[i].apply(facts, settings, p); err != nil {
+		if err := planChecks[i].apply(facts, settings, draft); err != nil {
 			return nil, i, WithReason(planChecks[i].reason, err)
 		}
 	}
-	return p, len(planChecks), nil
+	return draft, len(planChecks), nil
 }
 
 func newPlan(facts Facts, settings Settings) *Plan {
@@ -238,8 +241,8 @@ func newPlan(facts Facts, settings Settings) *Plan {
 	}
 }
 
-// CapacityRequest returns the fields of the CreateVolume request that GetCapacity needs. As for
-// CSIStorageCapacity objects, the parameters don't include the claim's annotations and labels.
+// CapacityRequest returns a CreateVolume request with only the fields that a GetCapacity call needs. Its
+// parameters omit the claim's annotations and labels, as do the calls for CSIStorageCapacity objects.
 func CapacityRequest(facts Facts, settings Settings) (*csi.CreateVolumeRequest, error) {
 	plan := newPlan(facts, settings)
 	for _, apply := range []func(Facts, Settings, *Plan) error{

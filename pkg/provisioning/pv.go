@@ -18,26 +18,26 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// errTooSmall marks a returned volume with less than the requested capacity. Unlike other defects,
-// that needs special handling (see Plan.MayBeImported).
+// errTooSmall means that the driver returned a volume with less than the requested capacity. Unlike
+// other unusable volumes, such a volume may have to be kept (see Plan.MayBeImported).
 var errTooSmall = errors.New("less than requested capacity")
 
 // NewPV builds the PersistentVolume from the driver's response to the plan's CreateVolume request.
 // translator is used only if the plan is for an in-tree StorageClass.
 //
-// An error means that the volume cannot be used. unusable is then its handle, and the caller must
-// delete the volume unless it may hold older data. If the response has no handle, unusable is
-// empty, and the error has the outcome Background, because a volume may exist nevertheless.
+// An error means that the volume cannot be used. The caller must then delete the volume with
+// unusableHandle, unless it may hold older data. If the response has no handle, unusableHandle is
+// empty. A volume may exist nevertheless, so that error has the outcome Background.
 func (s Settings) NewPV(
 	plan *Plan, resp *csi.CreateVolumeResponse, translator Translator,
-) (pv *corev1.PersistentVolume, unusable string, err error) {
+) (pv *corev1.PersistentVolume, unusableHandle string, err error) {
 	vol := resp.GetVolume()
 	if err := checkVolume(plan.Request, vol); err != nil {
 		if vol.GetVolumeId() == "" {
 			return nil, "", outcome.With(outcome.Background, err)
 		}
-		// Such a volume is often left by a copy that failed halfway. Once it is deleted, the same
-		// request can succeed.
+		// An unusable volume is often left by a copy that failed halfway. Once the volume is
+		// deleted, the same request can succeed.
 		return nil, vol.GetVolumeId(), outcome.With(outcome.Failed, err)
 	}
 
@@ -77,9 +77,9 @@ func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 	return nil
 }
 
-// MayBeImported reports whether a volume that NewPV has refused with err must be kept, because it
-// may be existing storage. A driver that imports a volume returns its actual size, which may be too
-// small, and the reclaim policy Retain asks that its data is never deleted.
+// MayBeImported reports whether a volume that NewPV has refused with err must be kept, because it may
+// be existing storage. A driver that imports existing storage returns the actual size, which may be
+// less than the request. If the class has the reclaim policy Retain, that data must not be deleted.
 func (p *Plan) MayBeImported(err error) bool {
 	if !errors.Is(err, errTooSmall) {
 		return false
@@ -90,10 +90,11 @@ func (p *Plan) MayBeImported(err error) bool {
 
 // buildPV returns the PersistentVolume in its CSI form. It shares no memory with the plan.
 func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume {
-	claim := plan.Claim.Spec.DeepCopy()
+	claimSpec := plan.Claim.Spec.DeepCopy()
 	className := volume.ClassName(plan.Claim)
 	size := vol.GetCapacityBytes()
 	if size == 0 {
+		// The driver has not reported a capacity, so assume the requested one.
 		size = plan.Request.GetCapacityRange().GetRequiredBytes()
 	}
 
@@ -108,7 +109,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 				corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI),
 			},
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: s.csiSource(plan, vol)},
-			AccessModes:            claim.AccessModes,
+			AccessModes:            claimSpec.AccessModes,
 			ClaimRef: &corev1.ObjectReference{
 				Kind:            wellknown.KindClaim,
 				APIVersion:      corev1.SchemeGroupVersion.String(),
@@ -119,7 +120,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 			},
 			StorageClassName: className,
 			MountOptions:     slices.Clone(plan.Class.MountOptions),
-			VolumeMode:       claim.VolumeMode,
+			VolumeMode:       claimSpec.VolumeMode,
 		},
 	}
 
@@ -130,7 +131,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 		pv.Spec.PersistentVolumeReclaimPolicy = *plan.Class.ReclaimPolicy
 	}
 	if policy := plan.Class.ReclaimPolicy; policy == nil || *policy == corev1.PersistentVolumeReclaimDelete {
-		// With any other reclaim policy, the finalizer would only have to be removed again.
+		// The finalizer keeps the PersistentVolume until its volume is deleted.
 		pv.Finalizers = []string{wellknown.FinalizerPV}
 	}
 	if plan.VACName != "" {
@@ -143,21 +144,21 @@ func pvAnnotations(plan *Plan) map[string]string {
 	annotations := make(map[string]string, len(plan.Annotations)+5)
 	maps.Copy(annotations, plan.Annotations)
 	annotations[wellknown.AnnProvisionedBy] = plan.Class.Provisioner
-	if named := directory.Annotation(plan.Request.GetParameters()); named != "" {
-		annotations[wellknown.AnnDirectory] = named
+	if dir := directory.Annotation(plan.Request.GetParameters()); dir != "" {
+		annotations[wellknown.AnnDirectory] = dir
 	}
 
 	// These annotations are set even without a Secret. Empty values record that there is none.
-	var deletion corev1.SecretReference
+	var deletionSecret corev1.SecretReference
 	if plan.Secrets.Provisioner != nil {
-		deletion = *plan.Secrets.Provisioner
+		deletionSecret = *plan.Secrets.Provisioner
 	}
-	annotations[wellknown.AnnDeletionSecretName] = deletion.Name
-	annotations[wellknown.AnnDeletionSecretNamespace] = deletion.Namespace
+	annotations[wellknown.AnnDeletionSecretName] = deletionSecret.Name
+	annotations[wellknown.AnnDeletionSecretNamespace] = deletionSecret.Namespace
 
-	if modify := plan.Secrets.ControllerModify; modify != nil {
-		annotations[wellknown.AnnModifySecretName] = modify.Name
-		annotations[wellknown.AnnModifySecretNamespace] = modify.Namespace
+	if modifySecret := plan.Secrets.ControllerModify; modifySecret != nil {
+		annotations[wellknown.AnnModifySecretName] = modifySecret.Name
+		annotations[wellknown.AnnModifySecretNamespace] = modifySecret.Namespace
 	}
 	return annotations
 }
@@ -165,14 +166,15 @@ func pvAnnotations(plan *Plan) map[string]string {
 func (s Settings) csiSource(plan *Plan, vol *csi.Volume) *corev1.CSIPersistentVolumeSource {
 	attributes := map[string]string{wellknown.AttributeIdentity: plan.Identity}
 	maps.Copy(attributes, vol.GetVolumeContext())
+
 	capabilities := plan.Request.GetVolumeCapabilities()
-	readOnly := len(capabilities) == 1 &&
+	isReadOnlyMany := len(capabilities) == 1 &&
 		capabilities[0].GetAccessMode().GetMode() == csi.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
 
-	source := &corev1.CSIPersistentVolumeSource{
+	pvSource := &corev1.CSIPersistentVolumeSource{
 		Driver:                     s.Driver,
 		VolumeHandle:               vol.GetVolumeId(),
-		ReadOnly:                   plan.PublishReadonly && readOnly,
+		ReadOnly:                   plan.PublishReadonly && isReadOnlyMany,
 		VolumeAttributes:           attributes,
 		ControllerPublishSecretRef: plan.Secrets.ControllerPublish.DeepCopy(),
 		NodeStageSecretRef:         plan.Secrets.NodeStage.DeepCopy(),
@@ -181,30 +183,32 @@ func (s Settings) csiSource(plan *Plan, vol *csi.Volume) *corev1.CSIPersistentVo
 		NodeExpandSecretRef:        plan.Secrets.NodeExpand.DeepCopy(),
 	}
 	if !volume.IsBlock(plan.Claim) {
-		source.FSType = plan.FSType
+		pvSource.FSType = plan.FSType
 	}
-	return source
+	return pvSource
 }
 
-// erasedError wraps the reason why a volume was unusable, and shows that it has been deleted.
+// erasedError wraps the reason why a volume was unusable, and shows that the volume was deleted.
 type erasedError struct{ error }
 
 func (e erasedError) Unwrap() error { return e.error }
 
-// AfterCleanup returns the error for a CreateVolume call after the attempt to delete its unusable
-// volume. unusable comes from NewPV, and err from the deletion. The outcome is Failed if the volume
-// is deleted or kept on purpose. Otherwise it is Background, so that the request is repeated.
-func AfterCleanup(volumeName string, unusable, err error) error {
+// AfterCleanup returns the error for a CreateVolume call that returned an unusable volume, after the
+// attempt to delete that volume. unusableErr comes from NewPV, and deleteErr from the deletion. The
+// outcome is Failed if the volume is deleted or is kept on purpose. If the deletion has failed, the
+// outcome is Background, so that the request is repeated.
+func AfterCleanup(volumeName string, unusableErr, deleteErr error) error {
 	switch {
-	case err == nil:
-		return erasedError{unusable}
-	case errors.Is(err, ErrUnattended):
+	case deleteErr == nil:
+		return erasedError{unusableErr}
+	case errors.Is(deleteErr, ErrUnattended):
 		return failed(
 			"%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w",
-			unusable, err)
-	case errors.Is(err, ErrVolumeInUse):
-		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusable, err))
+			unusableErr, deleteErr)
+	case errors.Is(deleteErr, ErrVolumeInUse):
+		return outcome.With(outcome.Failed, fmt.Errorf("%w; the volume is not deleted: %w", unusableErr, deleteErr))
 	}
 	return outcome.With(outcome.Background,
-		fmt.Errorf("%w; cleanup failed, volume %s is orphaned until it succeeds: %w", unusable, volumeName, err))
+		fmt.Errorf("%w; cleanup failed, volume %s is orphaned until it succeeds: %w",
+			unusableErr, volumeName, deleteErr))
 }

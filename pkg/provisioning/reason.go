@@ -66,26 +66,26 @@ var reasonOfCode = map[codes.Code]FailureReason{
 	codes.Unavailable:       ReasonUnavailable,
 }
 
-// withReason attaches a reason to an error, and preserves its message, outcome and gRPC status.
-type withReason struct {
+// reasonedError attaches a reason to an error, and preserves its message, outcome and gRPC status.
+type reasonedError struct {
 	reason FailureReason
 	error
 }
 
 // Unwrap returns the error without its reason.
-func (r *withReason) Unwrap() error { return r.error }
+func (r *reasonedError) Unwrap() error { return r.error }
 
 // WithReason returns err with a reason, or err itself if it is nil or has a reason already.
 func WithReason(reason FailureReason, err error) error {
-	if _, ok := errors.AsType[*withReason](err); err == nil || ok {
+	if _, hasReason := errors.AsType[*reasonedError](err); err == nil || hasReason {
 		return err
 	}
-	return &withReason{reason: reason, error: err}
+	return &reasonedError{reason: reason, error: err}
 }
 
 // ReasonOf returns the reason that is attached to err, or else the reason for its gRPC code.
 func ReasonOf(err error) FailureReason {
-	if r, ok := errors.AsType[*withReason](err); ok {
+	if r, ok := errors.AsType[*reasonedError](err); ok {
 		return r.reason
 	}
 	return cmp.Or(reasonOfCode[outcome.Code(err)], ReasonDriver)

@@ -9,32 +9,39 @@ import (
 
 // rejectedPV is a PersistentVolume that the API server has rejected, for example because of an
 // admission policy. If its StorageClass then changes, the operation (the CreateVolume calls for one
-// claim) is reopened with a new request, and keeps this in case the driver refuses that. It exists
-// only in memory. The zero value means that there is nothing to return to.
+// claim) is reopened with a new request. The operation remembers the rejected PersistentVolume, so
+// that it can try to save it again if the driver refuses the new request.
+//
+// A rejectedPV exists only in memory. The zero value means that no PersistentVolume was rejected.
 type rejectedPV struct {
 	plan   *Plan
 	pv     *corev1.PersistentVolume
 	handle string
 }
 
-// reopen makes the operation call CreateVolume again with the changed class, because only the
-// driver can say which volume results from that.
+// reopen makes the operation call CreateVolume again with the changed class. Only the driver can say
+// which volume the changed class leads to.
 func (s Unsaved) reopen() (State, []Action) {
 	op := s.Operation
 	op.rejected = rejectedPV{plan: s.Plan, pv: s.PV, handle: s.Handle}
 	op.Progress = op.Progress.withUnsavedVolume()
+
+	// The first volume still exists, so a failure of the new request must not end the operation.
 	op.Calls = Calls{Unanswered: true}
 	op.Progress.Open = true
 	return Uncertain{op}, []Action{Requeue{}}
 }
 
-// returnsToRejected reports whether the failed call shows that saving the rejected PersistentVolume
+// shouldReturnToRejected reports whether the failed call shows that saving the rejected PersistentVolume
 // is the only way left to give the claim a volume, or to get that volume deleted.
-func (op Operation) returnsToRejected(in Failed, spacing time.Duration) bool {
-	// A call that may still be running could create a second volume, which only a retry would reveal.
+func (op Operation) shouldReturnToRejected(in Failed, spacing time.Duration) bool {
+	// Wait until no earlier call can be running. Such a call could create a second volume, which
+	// only a repeated request would reveal.
 	if op.rejected.pv == nil || !op.Calls.settledBy(*in.Call, spacing) {
 		return false
 	}
+
+	// The claim no longer needs a volume, or the driver will keep refusing the new request.
 	return in.Deleted || in.Call.Code == codes.AlreadyExists || in.Call.Code == codes.InvalidArgument
 }
 

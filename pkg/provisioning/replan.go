@@ -27,11 +27,12 @@ const (
 	topologyOutdated
 )
 
-// Replan plans the CreateVolume request again for a claim whose earlier calls, made with the plan
-// recorded, may have created a volume. The claim must still need the volume, and its StorageClass must
-// exist. The volume keeps its recorded name or, if that is empty, is named by the current flags.
+// Replan plans the CreateVolume request again for a claim whose earlier calls may have created a
+// volume. recorded is the plan of those calls. The claim must still need the volume, and its
+// StorageClass must exist. The volume keeps the name in recorded. If that name is empty, the current
+// flags determine a new one.
 func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
-	in := Observed{
+	observed := Observed{
 		SelectedNode: facts.SelectedNode,
 		NodeGone:     errors.Is(facts.RequirementErr, topology.ErrNodeGone),
 		Changed: classOrNodeChanged(recorded, newPlan(facts, settings)) ||
@@ -40,28 +41,29 @@ func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
 
 	switch {
 	case facts.RequirementErr != nil, facts.TranslateErr != nil, facts.SourceErr != nil:
-		// The current requirement is not known, so in.topology stays topologyUnknown.
+		// The current requirement is not known, so the topology stays topologyUnknown.
 	case isOutdated(recorded, facts.Requirement):
 		// The recorded request prefers a segment that a new request would not ask for.
-		in.topology = topologyOutdated
+		observed.topology = topologyOutdated
 	default:
 		// The recorded request has no topology, or one that still applies.
-		in.topology = topologyCurrent
+		observed.topology = topologyCurrent
 	}
 
-	plan, _, err := makePlan(facts, settings, recorded.VolumeName())
+	plan, _, err := makeNamedPlan(facts, settings, recorded.VolumeName())
 	switch {
 	case err == nil:
 		// Operation.NextRequest chooses between this plan and the recorded one.
-		in.Plan = plan
-	case in.NodeGone, apierrors.IsNotFound(facts.VACErr), isSourceGone(facts):
-		// An object is gone, so there is no new plan. That is no error, because the recorded request
-		// can still be repeated, and Operation.leaveLostNode deals with the node.
-	case in.Changed:
+		observed.Plan = plan
+	case observed.NodeGone, apierrors.IsNotFound(facts.VACErr), isSourceGone(facts):
+		// The node, the VolumeAttributesClass or the data source is gone, so there is no new plan.
+		// This is not an error, because the recorded request can still be repeated. If the node is
+		// gone, Operation.rescheduleIfNodeGone decides what happens.
+	case observed.Changed:
 		// The recorded request is no longer wanted, and no new one can be made, so nothing is sent.
-		in.Err = err
+		observed.Err = err
 	}
-	return in
+	return observed
 }
 
 // isSourceGone reports whether the claim has a data source that was not found.
@@ -69,12 +71,12 @@ func isSourceGone(f Facts) bool {
 	return f.Source.Kind != source.None && f.Snapshot == nil && f.SourceClaim == nil && f.ContentErr == nil
 }
 
-// isOutdated reports whether the most preferred segment of the recorded request no longer applies.
-// With a selected node, it must still be that node's segment, which comes first in the current
-// requirement. Without one, it may be anywhere in the requirement.
+// isOutdated reports whether the most preferred topology segment of the recorded request no longer
+// applies. If a node is selected, the segment must still be the first of the current requirement,
+// which is the segment of that node. If no node is selected, it may be anywhere in the requirement.
 func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
-	first := recorded.FirstTopology()
-	if first == nil {
+	recordedSegment := recorded.FirstTopology()
+	if recordedSegment == nil {
 		return false
 	}
 
@@ -85,15 +87,17 @@ func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 	if recorded.SelectedNode != "" {
 		terms = terms[:min(1, len(terms))]
 	}
-	return !slices.ContainsFunc(terms, func(t *csi.Topology) bool { return maps.Equal(first, t.GetSegments()) })
+	return !slices.ContainsFunc(terms, func(t *csi.Topology) bool {
+		return maps.Equal(recordedSegment, t.GetSegments())
+	})
 }
 
-// isLocal reports whether the request is for storage on the selected node, which is lost with it.
+// isLocal reports whether the request is for storage that is on the selected node itself.
 func (p *Plan) isLocal() bool {
 	return nodelocal.IsSegmentOf(p.FirstTopology(), p.SelectedNode)
 }
 
-// ClassChanged reports whether the class is known to have other content than when the plan was
+// ClassChanged reports whether the content of the class is known to have changed since the plan was
 // made. A class that is gone (nil) doesn't count, because tools delete classes and claims together.
 func (p *Plan) ClassChanged(class *storagev1.StorageClass) bool {
 	return class != nil && p.ClassDigest != "" && p.ClassDigest != classDigest(class)
@@ -134,16 +138,17 @@ func classDigest(class *storagev1.StorageClass) string {
 func requestsDiffer(recorded, current *Plan) bool {
 	request := current.Request
 	if recorded.TopologyReduced && maps.Equal(recorded.FirstTopology(), current.FirstTopology()) {
-		// The record has only the first term of the requirement, so the others can't be compared.
+		// The Lease had room for only the first term of the topology requirement. That term is
+		// unchanged and the other terms are unknown, so treat the requirements as equal.
 		request = RequestWith(request, recorded.Request.GetAccessibilityRequirements(), nil)
 	}
 	return !proto.Equal(recorded.Request, request) ||
 		!ptr.Equal(recorded.Secrets.Provisioner, current.Secrets.Provisioner)
 }
 
-// ChosenByClass reports whether the allowedTopologies of the class, rather than a selected node,
-// placed the volume in one of the accessible topologies. A class may name a zone that gets its
-// first node only when a pod needs one.
+// ChosenByClass reports whether the class's allowedTopologies, rather than a selected node, placed
+// the volume in one of the accessible topologies. Such a volume may be unreachable at first,
+// because a class can name a zone that gets its first node only when a pod needs one.
 func (p *Plan) ChosenByClass(accessible []*csi.Topology) bool {
 	first := p.FirstTopology()
 	return p.SelectedNode == "" && len(p.Class.AllowedTopologies) > 0 &&

@@ -21,12 +21,12 @@ const (
 	// ReportFailed means that an orphaned operation has ended with a final error, or that its
 	// volume cannot get a PersistentVolume.
 	ReportFailed ReportReason = "failed"
-	// ReportExpired means that an operation was given up: it was orphaned or waiting for too long,
-	// its class has changed, or too many operations are orphaned.
+	// ReportExpired means that an operation was given up. It was orphaned or waited for a node for
+	// too long, its class has changed, or too many operations are orphaned.
 	ReportExpired ReportReason = "expired"
 	// ReportUnattended means that a volume is kept, as another provisioner may have served its claim.
 	ReportUnattended ReportReason = "unattended"
-	// ReportUnrecorded means that the process stopped with an orphaned operation that is in no Lease.
+	// ReportUnrecorded means that the process stopped with an orphaned operation that no Lease records.
 	ReportUnrecorded ReportReason = "unrecorded"
 	// ReportRetained means that the PersistentVolume of an orphaned operation stays, because its
 	// class has the reclaim policy Retain.
@@ -34,8 +34,9 @@ const (
 	// ReportShared means that a volume is kept without a PersistentVolume, because it may have the
 	// directory or the data of another claim, or may be older than its request.
 	ReportShared ReportReason = "shared"
-	// ReportKept means that a PersistentVolume without a claim or without the sidecar's finalizer was
-	// deleted and its volume kept, or that a volume is too small and its class specifies Retain.
+	// ReportKept means that a volume was kept for one of two reasons. Either its PersistentVolume
+	// was deleted while it had no claim or lacked the sidecar's finalizer, or the volume is too
+	// small and its class specifies Retain.
 	ReportKept ReportReason = "kept"
 	// ReportNoSecret means that DeleteVolume has succeeded without the volume's Secret. Some
 	// drivers then delete nothing.
@@ -45,7 +46,8 @@ const (
 // ErrUnattended explains why the volume of an operation with Progress.Unattended is kept.
 var ErrUnattended = errors.New("another provisioner may have served the PVC meanwhile, so the volume may hold data")
 
-// LookFor returns the report for an operation that ends although its volume may exist.
+// LookFor returns the report that asks the administrator to look for the plan's volume. It is for an
+// operation that ends although its volume may exist.
 func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 	advice := "Look for it in the storage system and delete it there unless a PersistentVolume has it or somebody needs its data. " +
 		"If the operation's Lease was restored from a backup, the volume may belong to another cluster"
@@ -55,22 +57,22 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 
 	return Report{
 		Plan:   plan,
-		Reason: reasonFor(plan, reason),
+		Reason: sharedReasonOr(plan, reason),
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
 			Reason:          "ProvisioningFailed",
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
 				"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
-				m.Driver, plan.VolumeName(), adviceFor(plan, advice), cause),
+				m.Driver, plan.VolumeName(), sharedWarningOr(plan, advice), cause),
 		},
 	}
 }
 
-// reasonFor returns ReportShared if a later claim can get the same storage under another handle,
-// and otherwise usual. The runbook for the usual reason would have the administrator delete that
-// storage, because no PersistentVolume seems to use it.
-func reasonFor(plan *Plan, usual ReportReason) ReportReason {
+// sharedReasonOr returns ReportShared if a later claim can get the same storage under another
+// handle, and usual in all other cases. No PersistentVolume seems to use such storage, so the
+// runbook for the usual reason would tell the administrator to delete it.
+func sharedReasonOr(plan *Plan, usual ReportReason) ReportReason {
 	if ReusingParameter(plan.Request.GetParameters()) != "" {
 		return ReportShared
 	}
@@ -85,14 +87,14 @@ const (
 // adviceForRetained returns the advice for an orphaned volume that is saved with Retain.
 func adviceForRetained(plan *Plan, handle string) string {
 	if MayBeOlder(plan.Request, handle) {
-		return adviceFor(plan, adviceToKeep)
+		return sharedWarningOr(plan, adviceToKeep)
 	}
-	return adviceFor(plan, adviceToDelete)
+	return sharedWarningOr(plan, adviceToDelete)
 }
 
-// adviceFor returns the usual advice on how to get rid of the plan's volume, or a warning if
-// following it could erase the data of other claims, such as a whole storage container.
-func adviceFor(plan *Plan, usual string) string {
+// sharedWarningOr returns a warning if deleting the plan's volume could erase the data of other
+// claims, such as a whole storage container. In all other cases, it returns the usual advice.
+func sharedWarningOr(plan *Plan, usual string) string {
 	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
 		return "Look for it in the storage system, but note that its access point may belong to another cluster"
 	}
@@ -156,7 +158,7 @@ func (m Machine) reportRetained(plan *Plan, handle string) Report {
 func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
 	return Report{
 		Plan:   plan,
-		Reason: reasonFor(plan, ReportKept),
+		Reason: sharedReasonOr(plan, ReportKept),
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
 			Reason:          "ProvisioningFailed",
@@ -166,7 +168,8 @@ func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
 				"Driver %s has returned a volume for %q that is too small. It is kept without a PersistentVolume, "+
 					"because its StorageClass specifies Retain and it may be an imported one. %s: %v",
 				m.Driver, plan.VolumeName(),
-				adviceFor(plan, "Look for it in the storage system, and delete it only if nobody needs its data"), cause),
+				sharedWarningOr(plan, "Look for it in the storage system, and delete it only if nobody needs its data"),
+				cause),
 		},
 	}
 }

@@ -38,54 +38,59 @@ func (i Instance) Owns(pv *corev1.PersistentVolume) bool {
 	return pv != nil && i.handleOf(pv) != "" && !i.onOtherNode(pv)
 }
 
-// EndsOperation reports whether pv makes further CreateVolume calls for the claim unnecessary. pv
-// is the PersistentVolume with the name of the requested volume. Its claimRef does not matter,
-// because tools move volumes between claims. pv and claim are nil if they do not exist.
+// EndsOperation reports whether pv makes further CreateVolume calls for the claim unnecessary. pv is
+// the PersistentVolume with the name of the requested volume. Its claimRef does not matter, because
+// tools move volumes between claims. However, if pv is being deleted without its volume, a waiting
+// claim still needs a new PersistentVolume. pv and claim are nil if they do not exist.
 func (i Instance) EndsOperation(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
-	return i.Owns(pv) && (IsOrphaned(claim) || !isStranded(pv))
+	return i.Owns(pv) && (IsOrphaned(claim) || !needsReplacement(pv))
 }
 
-// CompareExisting decides what happens to the volume of pv, which cannot be saved because live
-// already has its name. orphaned reports that the claim no longer needs the volume. The result is
-// PVExists if live is equivalent to pv. Only VolumeExtra leads to a deletion, so it requires proof
-// that live has a different volume.
-func (i Instance) CompareExisting(pv, live *corev1.PersistentVolume, orphaned bool) Input {
+// CompareExisting decides what happens to a new volume whose PersistentVolume, pv, cannot be saved
+// because a PersistentVolume with that name exists. orphaned reports that the claim no longer needs
+// the volume. The result is an input for the state machine. Only VolumeExtra leads to the deletion
+// of the new volume, so that result requires proof that existing has a different volume.
+func (i Instance) CompareExisting(pv, existing *corev1.PersistentVolume, orphaned bool) Input {
 	handle := i.handleOf(pv)
-	liveHandle := i.handleOf(live)
-	sameClaim := i.Settings.IsVolumeOf(live, pv.Spec.ClaimRef.UID, "", i.Translator)
-	deleted := live.DeletionTimestamp != nil
-	// An in-tree source may not keep the handle as the driver has returned it.
-	isInTree := live.Spec.CSI == nil || pv.Spec.CSI == nil
-	sameVolume := liveHandle == handle || (sameClaim && isInTree)
+	existingHandle := i.handleOf(existing)
+	sameClaim := i.Settings.IsVolumeOf(existing, pv.Spec.ClaimRef.UID, "", i.Translator) // "" matches any handle.
+	isTerminating := existing.DeletionTimestamp != nil
 
-	wait := fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
+	// An in-tree source may not preserve the driver's handle, so the same claim implies the same volume.
+	isInTree := existing.Spec.CSI == nil || pv.Spec.CSI == nil
+	sameVolume := existingHandle == handle || (sameClaim && isInTree)
+
+	waitErr := fmt.Errorf("PersistentVolume %s exists and is for another volume, or is being deleted", pv.Name)
 	switch {
-	case liveHandle == "" && !sameClaim:
-		// Another driver has the name, which says nothing about this volume.
-	case i.onOtherNode(live) && isAccessible(pv, i.Topology):
-		// Each node has its own volume, even if their handles are equal.
+	case existingHandle == "" && !sameClaim:
+		// The name is taken by a volume of another driver. Wait, because that says nothing about the
+		// new volume.
+	case i.onOtherNode(existing) && isAccessible(pv, i.Topology):
+		// With --node-deployment, each node has its own volume even if the handles are equal.
+		// Another node has saved its volume first, so the volume on this node is not needed.
 		return VolumeExtra{fmt.Errorf("%w: PersistentVolume %s is on another node", ErrExtraVolume, pv.Name)}
-	case sameVolume && sameClaim && !deleted:
+	case sameVolume && sameClaim && !isTerminating:
 		// An earlier attempt or another process has already saved this volume.
 		return PVExists{Name: pv.Name}
-	case sameVolume && sameClaim && !orphaned && isStranded(live):
-		// The claim needs a new PersistentVolume, which can be saved once this one is gone.
-		wait = fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
+	case sameVolume && sameClaim && !orphaned && needsReplacement(existing):
+		// The claim needs a new PersistentVolume, which can be saved once the existing one is gone.
+		waitErr = fmt.Errorf("PersistentVolume %s is being deleted and its volume is not", pv.Name)
 	case sameVolume:
-		// The volume may have somebody's data, so its existing PersistentVolume decides about it.
+		// The volume may have somebody's data, so it is left to the existing PersistentVolume.
 		return VolumeInUse{
 			Err: fmt.Errorf("%w: PersistentVolume %s is being deleted or for another PVC", ErrVolumeInUse, pv.Name),
 		}
 	case orphaned:
-		// Without a claim, nothing proves that this volume was never used, so it is only reported.
+		// Without a waiting claim, nothing proves that the new volume was never used. The volume is
+		// kept, and the administrator is asked to look for it.
 		const cause = "its handle is %q, and a PersistentVolume with its name has another volume"
 		return Abandoned{Reason: ReportFailed, Cause: fmt.Sprintf(cause, handle)}
-	case sameClaim && !deleted:
-		// The claim has another volume, so nobody can have written to this one.
+	case sameClaim && !isTerminating:
+		// The claim has another volume, so nobody can have written to the new volume.
 		return VolumeExtra{fmt.Errorf("%w: PersistentVolume %s has the handle %q, not %q",
-			ErrExtraVolume, pv.Name, liveHandle, handle)}
+			ErrExtraVolume, pv.Name, existingHandle, handle)}
 	}
-	return PVRefused{Err: wait, Orphaned: orphaned}
+	return PVRefused{Err: waitErr, Orphaned: orphaned}
 }
 
 // isAccessible reports whether the node affinity of pv allows a node with that topology. It is also
@@ -95,19 +100,19 @@ func isAccessible(pv *corev1.PersistentVolume, node *csi.Topology) bool {
 	return err == nil && accessible
 }
 
-// isStranded reports whether pv is being deleted without its volume, even though its reclaim policy
-// is Delete. Its claim then needs a new PersistentVolume.
-func isStranded(pv *corev1.PersistentVolume) bool {
+// needsReplacement reports whether pv is being deleted without its volume, even though its reclaim
+// policy is Delete. Its claim then needs a new PersistentVolume.
+func needsReplacement(pv *corev1.PersistentVolume) bool {
 	return volume.DeletedWithoutVolume(pv) &&
 		pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 }
 
-// IsOrphaned reports whether the claim, which is nil if it is gone, no longer needs the unsaved
-// PersistentVolume. A claim that is already bound to that name still needs it, unless another
-// provisioner may have served the claim.
+// IsOrphaned reports whether the claim no longer needs the unsaved PersistentVolume. claim is nil if
+// it is gone. A claim that is already bound to the name of s.PV still needs that PersistentVolume,
+// unless another provisioner may have served the claim (Progress.Unattended).
 func (s Unsaved) IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
-	boundToIt := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
-	return IsOrphaned(claim) && (!boundToIt || s.Progress.Unattended)
+	isBoundToPV := claim != nil && claim.DeletionTimestamp == nil && claim.Spec.VolumeName == s.PV.Name
+	return IsOrphaned(claim) && (!isBoundToPV || s.Progress.Unattended)
 }
 
 // ToSave returns s.PV or, if Retains reports true, a copy with the reclaim policy Retain.
@@ -115,6 +120,7 @@ func (s Unsaved) ToSave(orphaned bool) *corev1.PersistentVolume {
 	if !s.Retains(orphaned) {
 		return s.PV
 	}
+
 	pv := s.PV.DeepCopy()
 	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	pv.Finalizers = slices.DeleteFunc(pv.Finalizers, func(f string) bool { return f == wellknown.FinalizerPV })

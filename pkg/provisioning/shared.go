@@ -28,27 +28,29 @@ type Volume struct {
 	PV *corev1.PersistentVolume
 	// Delayed reports that PV is released, and is waiting for its delete delay to end.
 	Delayed bool
-	// Directory is where the data is stored, such as a path on an NFS server. It comes from PV or
-	// from the CreateVolume request, and is set by lookup.Reader.VolumeOf.
+	// Directory is where the data is stored, such as a path on an NFS server. lookup.Reader.VolumeOf
+	// takes it from PV. A volume that is still being created has the directory of its request.
 	Directory directory.Directory
 }
 
-// SharesData reports whether deleting v may erase the data of other, because they have the same
-// handle, or because other may use the directory that is deleted with v.
+// SharesData reports whether deleting v may erase the data of other. That is the case if both have
+// the same handle, or if other may use the directory that is deleted with v. It is also true in
+// doubtful cases, such as the same path on two file servers whose names could mean the same host.
 func (v Volume) SharesData(other Volume) bool {
 	sameHandle := v.Handle != "" && v.Handle == other.Handle
 	return sameHandle || v.Directory.MayErase(other.Directory)
 }
 
-// CheckUnused must pass before DeleteVolume is called for a volume that has no PersistentVolume. It
-// returns an error if one of the others, which may include unrelated volumes, may need the data.
-// That is ErrVolumeInUse if the handle or the directory certainly belongs to another volume. Any
-// other error means that the deletion must wait.
+// CheckUnused returns an error if deleting toDelete could erase data that one of the other volumes
+// needs. others may include unrelated volumes. The controllers call CheckUnused before they delete a
+// volume that has no PersistentVolume.
 //
-// The controllers don't call this for a volume with a PersistentVolume. For that, see RetainedError.
-func CheckUnused(toDelete Volume, others []Volume) (wait error) {
+// ErrVolumeInUse means that the data certainly belongs to another volume, so toDelete must be kept.
+// Any other error means that the deletion must wait, and can be tried again later.
+func CheckUnused(toDelete Volume, others []Volume) (waitErr error) {
 	if toDelete.PV != nil {
-		return checkSavedUnused(toDelete, others)
+		// A volume with a PersistentVolume has other rules, which are kept for the deprecated API.
+		return checkUnusedWithPV(toDelete, others)
 	}
 
 	for _, other := range others {
@@ -56,32 +58,42 @@ func CheckUnused(toDelete Volume, others []Volume) (wait error) {
 		case !toDelete.SharesData(other):
 			// The volumes are unrelated.
 		case toDelete.Handle == other.Handle:
+			// Both are the same volume, so DeleteVolume would erase the data of other.
 			return InUseBy(other.Name, toDelete.Handle)
 		case other.PV != nil && toDelete.Directory.Erases(other.Directory):
+			// Unlike SharesData, Erases leaves no doubt that the directory is the same. The other
+			// volume has a PersistentVolume, so the directory is in use and must be kept.
 			return fmt.Errorf("%w: %q has the directory of PersistentVolume %s",
 				ErrVolumeInUse, toDelete.Handle, other.Name)
 		default:
-			wait = fmt.Errorf(
+			// The directories may differ after all, or the other volume is still being created. Remember
+			// to wait, but keep looking, because ErrVolumeInUse for a later volume takes precedence.
+			waitErr = fmt.Errorf(
 				"volume %q may have the same directory as PersistentVolume %s and is not deleted before that one is",
 				toDelete.Handle, other.Name)
 		}
 	}
-	return wait
+	return waitErr
 }
 
-// OnOtherNode reports whether pv belongs to another node with --node-deployment, where drivers may
-// use the same handle on each node. local is the topology of node, or nil if it is unknown. Unlike
-// lookup.Reader.OnOtherNode, this does not translate an in-tree PersistentVolume.
-func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
-	// The topology alone isn't conclusive, because an update of the driver may change its keys.
+// OnOtherNode reports whether pv belongs to another node. That matters with --node-deployment, where
+// a driver may use the same handle on each node. node is the node of this process, or "" without
+// that flag. nodeTopology is nil if it is unknown. Unlike lookup.Reader.OnOtherNode, this method
+// does not translate an in-tree PersistentVolume.
+func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, nodeTopology *csi.Topology) bool {
+	// A volume that was provisioned on this node is local even if its node affinity no longer
+	// matches, because an update of the driver may change the topology keys.
 	if node == "" || s.MadeOn(pv, node) {
 		return false
 	}
-	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, local)
+
+	// If the node affinity is invalid, pv counts as local. That is the safe choice, because a
+	// PersistentVolume on another node does not prevent the deletion of a volume with the same handle.
+	accessible, err := topology.Accessible(pv.Spec.NodeAffinity, nodeTopology)
 	return err == nil && !accessible
 }
 
-// MadeOn reports whether the sidecar on that node provisioned pv.
+// MadeOn reports whether the sidecar on the given node provisioned pv.
 func (s Settings) MadeOn(pv *corev1.PersistentVolume, node string) bool {
 	return node != "" && nodelocal.ProvisionedOn(pv, s.Driver) == node
 }

@@ -54,7 +54,7 @@ type Unsaved struct {
 	// Handle is the volume handle that the driver returned. It can't always be read from PV, which
 	// may have been translated to an in-tree volume source.
 	Handle string
-	// RefusedSince is when the API server first refused PV after the claim was deleted, if it has.
+	// RefusedSince is when the API server first refused PV after the claim was deleted, or zero.
 	RefusedSince time.Time
 
 	// failedDeletes counts the failed DeleteVolume calls.
@@ -62,8 +62,8 @@ type Unsaved struct {
 }
 
 // Retains reports whether the PersistentVolume is saved with the reclaim policy Retain, regardless
-// of its class. That protects a volume that its claim no longer needs (orphaned), but that another
-// provisioner may have given to the claim in the meantime.
+// of its class. orphaned means that the claim no longer needs the volume. The volume may still hold
+// data if another provisioner has given it to the claim in the meantime (Progress.Unattended).
 func (s Unsaved) Retains(orphaned bool) bool { return orphaned && s.Progress.Unattended }
 
 // AwaitingNode is the state of a claim whose selected node has no capacity or does not exist. The
@@ -73,7 +73,7 @@ type AwaitingNode struct {
 	Node  string
 }
 
-// Saved is the state of a claim that has its PersistentVolume, until it is seen bound or deleted.
+// Saved is the state of a claim that has its PersistentVolume, until the claim is bound or deleted.
 type Saved struct {
 	Claim *corev1.PersistentVolumeClaim
 	// PV is the name of the PersistentVolume.
@@ -99,32 +99,34 @@ type Operation struct {
 	Recovered bool
 	// BusySince is when the driver began to answer that it is busy. Any other answer resets it.
 	BusySince time.Time
-	// ReportedAt is when an event last said that the operation cannot be continued, if one has.
+	// ReportedAt is when an event last said that the operation cannot be continued, or zero.
 	ReportedAt time.Time
 	// Progress is the status that is stored in the Lease.
 	Progress Progress
 	// Blocked is set if the driver has refused the last request as infeasible.
 	Blocked Blocked
 
-	// cutOffAt is when a call was last cut off, which means that it ended before the driver
-	// responded. This time and the following four are zero if they don't apply.
+	// The following times are zero if they don't apply.
+
+	// cutOffAt is when a call last ended before the driver responded, such as after a timeout.
 	cutOffAt time.Time
-	// notBefore is the earliest time for a call after a takeover from another pod.
+	// notBefore delays the first call after this process has taken over from another pod.
 	notBefore time.Time
-	// orphanNotBefore is like notBefore, but delays a recovered restore from a snapshot, and only
-	// if the claim no longer needs the volume.
+	// orphanNotBefore delays the first call of a restore from a snapshot that an earlier process
+	// began. It applies only if the claim no longer needs the volume.
 	orphanNotBefore time.Time
 	// nodeGoneSince is when the selected node was first found missing.
 	nodeGoneSince time.Time
-	// repeatUntil is the time limit for repeating a request whose topology is outdated.
+	// repeatUntil is set once the request's topology no longer matches the cluster. The request may
+	// still be repeated until this time.
 	repeatUntil time.Time
 
 	// rejected is the PersistentVolume that the API server rejected before the class changed, if
-	// any. The operation may return to it.
+	// any. It is retried if the driver refuses the request for the changed class.
 	rejected rejectedPV
 
-	// topologySeen reports that this process has compared the request's topology with the cluster's.
-	topologySeen bool
+	// topologyCompared reports that this process has compared the request's topology with the cluster's.
+	topologyCompared bool
 }
 
 // OperationOf returns the operation of a state, and whether it has one.

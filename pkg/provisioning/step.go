@@ -9,9 +9,9 @@ import (
 const (
 	// reportStuckEvery is the minimum interval between events about an operation that can't continue.
 	reportStuckEvery = 5 * time.Minute
-	// refusedFor is how long the API server must refuse the valid PersistentVolume of a deleted
+	// maxRefusal is how long the API server must refuse the valid PersistentVolume of a deleted
 	// claim before its volume is deleted. The cause may be temporary, such as missing permissions.
-	refusedFor = time.Minute
+	maxRefusal = time.Minute
 )
 
 // Machine is the state machine that takes a PersistentVolumeClaim through its operation: all
@@ -31,7 +31,7 @@ type Machine struct {
 func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 	switch s := s.(type) {
 	case Beginning:
-		// The operation waits for its record, before the first call.
+		// The driver has not been called yet, because the operation is still being recorded.
 		return m.stepBeginning(s, in, now)
 	case Creating:
 		// A call is running, or about to be sent.
@@ -56,12 +56,14 @@ func (m Machine) Step(s State, in Input, now time.Time) (State, []Action) {
 func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Planned:
-		// The claim needs a volume. The record comes before the call, so that a crash loses nothing.
+		// The claim needs a volume. The operation is recorded before the driver is called, so that
+		// the next process can find the volume after a crash.
 		return Beginning{
 			Operation: Operation{Plan: in.Plan, Progress: Progress{RequestedAt: now}},
 		}, []Action{RecordOperation{}}
 	case Ignored:
-		// A missing StorageClass is retried. A claim that a populator serves only gets one event.
+		// Without a Source, the StorageClass is missing, so the claim is retried. With a Source, a
+		// volume populator serves the claim, which only gets one event.
 		if in.Source == nil {
 			return Skipped{Claim: in.Claim}, []Action{Requeue{}}
 		}
@@ -72,10 +74,10 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 			[]Action{RecordEvent{eventPopulator(in.Source.Kind, in.Source.Name)}}
 	case Failed:
 		// The attempt has failed before an operation began, so the driver was not called.
-		return m.failed(in, nil, now)
+		return m.failedWithoutVolume(in, nil, now)
 	case Recovered:
 		// An earlier process has left a record for the claim.
-		return m.recovered(in, now)
+		return m.resumeRecovered(in, now)
 	case NotNeeded:
 		// The claim is bound, deleted or not for this driver, so there is nothing to remember.
 		return nil, nil
@@ -86,7 +88,7 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case Recorded:
-		// The call follows even if no Lease could be written, or the claim would stay Pending.
+		// The driver is called even without a Lease, so that the claim doesn't stay Pending.
 		s.Recorded = !in.Unprotected
 		return Creating{s.Operation}, []Action{CreateVolume{}}
 	case Resumed:
@@ -103,15 +105,16 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 		// The driver was not called, so no volume exists and the next attempt starts afresh.
 		return nil, []Action{WithdrawOperation{}, Requeue{}}
 	case Recovered:
-		// The earlier process's operation replaces this one, as only it may have created a volume.
-		return m.recovered(in, now)
+		// An earlier process has left an operation that may have created a volume. It replaces the
+		// new operation, which has not called the driver yet.
+		return m.resumeRecovered(in, now)
 	}
 	return s, nil
 }
 
 // holdUntil returns the earliest time at which the volume may be deleted, or zero if there is no
-// need to wait. Until then, a driver that doesn't lock volume names could finish a call that got no
-// response, and so recreate the volume.
+// need to wait. A call that got no response may still be running in the driver. If the driver
+// doesn't lock volume names, that call could recreate the volume after DeleteVolume.
 func (m Machine) holdUntil(op Operation) time.Time {
 	if op.cutOffAt.IsZero() {
 		return time.Time{}

@@ -23,8 +23,8 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 		s.Recorded = !in.Unprotected
 		return s, []Action{CreateVolume{}}
 	case Withdrawn:
-		// The call was not sent. The operation stays, because an earlier call may have created a
-		// volume, or because the next leader needs the record.
+		// The call was not sent. The operation is kept, because an earlier call may have created a
+		// volume, or because the next leader needs the record in the Lease.
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:
 		// The driver has returned the volume, so the failures of earlier calls no longer matter.
@@ -37,67 +37,69 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 		return m.callFailed(op, in, now)
 	case VolumeInUse:
 		// The returned volume is unusable, but is kept because it may have somebody else's data.
-		return m.withheld(op.Plan, in, now)
+		return m.withholdVolume(op.Plan, in, now)
 	case Abandoned:
-		// As with VolumeInUse, but no claim is left to get a Warning, so the volume is reported.
+		// The returned volume is kept, as for VolumeInUse. The claim no longer needs it, so the
+		// administrator is asked to look for the volume.
 		return m.abandon(op, in.Reason, in.Cause)
 	case Interrupted:
 		// After a panic, the call may have been sent, so it counts as one that got no response.
 		op.Calls = unknownCalls(now)
 		op.Progress.Open = true
-		return Uncertain{op.cutOff(now)}, []Action{Requeue{}}
+		return Uncertain{op.withCutOffCall(now)}, []Action{Requeue{}}
 	}
 	return s, nil
 }
 
 // callFailed handles a CreateVolume call that failed or was not sent. The operation ends if no call
-// can have created a volume. Otherwise it is open, and the first matching case says how it goes on.
+// can have created a volume. Otherwise, it is open, and the first matching case decides the next step.
 func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Action) {
 	if in.Call != nil {
 		op.Calls = op.Calls.after(*in.Call, now)
-		op.BusySince = since(op.BusySince, outcome.Busy(in.Err), now)
+		op.BusySince = trueSince(op.BusySince, outcome.Busy(in.Err), now)
 		if in.Call.CutOff {
-			op = op.cutOff(now)
+			op = op.withCutOffCall(now)
 		}
 	}
 
 	// If the first call was not sent or got a final error, no volume exists.
 	if !op.Calls.Unanswered {
-		return m.failed(in, op.Plan, now)
+		return m.failedWithoutVolume(in, op.Plan, now)
 	}
 
 	op.Progress.Open = true
-	op.Progress.OrphanedSince = since(op.Progress.OrphanedSince, in.Deleted, now)
+	op.Progress.OrphanedSince = trueSince(op.Progress.OrphanedSince, in.Deleted, now)
 
 	event := EventFailed(in.Err)
-	next := Action(Requeue{})
+	nextAction := Action(Requeue{})
 	switch {
 	case in.Call == nil:
 		// The call was not sent, so nothing new is known about the volume. Retry with backoff.
-	case op.returnsToRejected(in, m.Spacing(op.Plan)):
-		// The class was changed because a PersistentVolume was rejected, and the driver refuses the
-		// new request. That PersistentVolume is the only way left to use or delete the volume.
+	case op.shouldReturnToRejected(in, m.Spacing(op.Plan)):
+		// The API server rejected a PersistentVolume, the class was then changed, and the driver now
+		// refuses the new request. Saving the rejected PersistentVolume is the only way left to use
+		// or delete the volume.
 		return op.returnToRejected(in.Err)
 	case in.Deleted && op.Calls.settledBy(*in.Call, m.Spacing(op.Plan)):
-		// The operation is orphaned, and the error is final and came after all earlier calls had time
-		// to end. Further calls wouldn't reveal a volume.
+		// The operation is orphaned, and the driver has returned a final error after all earlier
+		// calls had time to end. Further calls wouldn't reveal a volume.
 		return m.endOrphan(op, in.Err)
 	case in.Deleted:
-		// The operation is orphaned, and a volume may still appear. Only a response has its handle, so
-		// retry with the normal backoff. The remaining cases serve a claim that still waits.
+		// The operation is orphaned, but a volume may still appear. Only a response reveals its handle,
+		// so retry with the normal backoff. In the remaining cases, the claim still needs the volume.
 	case in.Call.Outcome == outcome.Reschedule:
 		// The selected node has no room, so the scheduler must choose another one. The operation stays
 		// open, because an earlier call may have created a volume.
-		next = UnsetNode{op.Plan.SelectedNode}
+		nextAction = UnsetNode{op.Plan.SelectedNode}
 	case !op.repeatUntil.IsZero() && op.mustRepeatRecordedRequest(now):
 		// The topology of the request is outdated, but the driver may still be creating the volume
 		// there. The event explains why the old request is repeated.
 		event = eventRepeatsOutdated(in.Err)
-		next = Requeue{Delay: delayAfter(in.Err)}
+		nextAction = Requeue{Delay: delayAfter(in.Err)}
 	case !op.nodeGoneSince.IsZero():
-		// The selected node is gone. Come back when leaveLostNode sends the claim to the scheduler,
-		// however long its backoff is.
-		next = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
+		// The selected node is gone. Ignore the backoff, and retry at the time when
+		// rescheduleIfNodeGone can send the claim back to the scheduler.
+		nextAction = Requeue{Delay: DelayExactly, After: op.nodeGoneSince.Add(m.Spacing(op.Plan)).Sub(now)}
 	case op.Calls.LastFinal && outcome.Slow(in.Err):
 		// Only a changed request can succeed, as after InvalidArgument, so the retries pause.
 		op.Blocked = m.blocked(op.Plan, in, now)
@@ -109,23 +111,24 @@ func (m Machine) callFailed(op Operation, in Failed, now time.Time) (State, []Ac
 	default:
 		// Any other failure is retried, such as the first timeout. Even a final error cannot end the
 		// operation, because an earlier call may have created a volume.
-		next = Requeue{Delay: delayAfter(in.Err)}
+		nextAction = Requeue{Delay: delayAfter(in.Err)}
 	}
-	return Uncertain{op}, []Action{RecordEvent{event}, next}
+	return Uncertain{op}, []Action{RecordEvent{event}, nextAction}
 }
 
 // endOrphan ends an orphaned operation whose last call has failed with a final error.
 func (m Machine) endOrphan(op Operation, err error) (State, []Action) {
-	// The driver has only one volume for a request, so nothing is left once that has been deleted.
+	// erasedError means that the driver returned an unusable volume, which has been deleted. If the
+	// request was never replaced, that was the only volume, so there is nothing to report.
 	if _, isErased := errors.AsType[erasedError](err); isErased && !op.Progress.Replaced {
 		return nil, []Action{EndOperation{}, ReleaseSource{op.Plan}}
 	}
 	return m.abandon(op, ReportFailed, fmt.Sprintf("the PVC no longer needs it, and the last call failed: %v", err))
 }
 
-// failed handles a failure after which no call is running and no volume needs tracking. plan is nil
-// if no operation has begun.
-func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) {
+// failedWithoutVolume handles a failure after which no call is running and no volume needs to be
+// tracked. plan is nil if no operation has begun.
+func (m Machine) failedWithoutVolume(in Failed, plan *Plan, now time.Time) (State, []Action) {
 	var actions []Action
 	node := volume.SelectedNode(in.Claim)
 	if plan != nil {
@@ -135,8 +138,9 @@ func (m Machine) failed(in Failed, plan *Plan, now time.Time) (State, []Action) 
 
 	switch {
 	case outcome.Of(in.Err) == outcome.Reschedule && node != "":
-		// The selected node cannot get the volume, so the scheduler must choose another. This comes
-		// first, because a request that is invalid on one node may be valid on its source's node.
+		// The selected node cannot get the volume, so the scheduler must choose another. This case
+		// precedes the next, because a request that is invalid on this node may be valid on the node
+		// that has the data source.
 		return AwaitingNode{Claim: in.Claim, Node: node},
 			append(actions, RecordEvent{EventFailed(in.Err)}, UnsetNode{node})
 	case outcome.Slow(in.Err) && plan != nil:
@@ -152,14 +156,16 @@ func (m Machine) blocked(plan *Plan, in Failed, now time.Time) Blocked {
 	return Blocked{Plan: plan, Until: now.Add(backoff.Pause(m.RetryMax)), SecretVersion: in.SecretVersion}
 }
 
-// withheld ends an operation without saving or deleting its volume, which belongs to another claim
-// or may hold older data. The driver has just one volume under that name, so an earlier call that
-// got no answer cannot have created a second one.
-func (m Machine) withheld(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
+// withholdVolume ends an operation without saving or deleting its volume, which belongs to another
+// claim or may hold older data. The driver has just one volume with the requested name, so an
+// earlier call that got no answer cannot have created a second one.
+func (m Machine) withholdVolume(plan *Plan, in VolumeInUse, now time.Time) (State, []Action) {
 	err := &outcome.Error{Outcome: outcome.Failed, Slow: outcome.Slow(in.Err), Err: in.Err}
-	next, actions := m.failed(Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
+	next, actions := m.failedWithoutVolume(
+		Failed{Claim: plan.Claim, Err: err, SecretVersion: in.SecretVersion}, plan, now)
 	if plan.MayBeImported(in.Err) {
-		// The report comes before the record is removed, so that a crash cannot lose both.
+		// The volume is too small, but may be existing storage, so the administrator is told about
+		// it. The report comes before the record is removed, so that a crash cannot lose both.
 		actions = append([]Action{m.reportTooSmall(plan, in.Err)}, actions...)
 	}
 	return next, append(actions, ReleaseSource{plan})
@@ -172,9 +178,9 @@ func delayAfter(err error) Delay {
 	return DelayBackoff
 }
 
-// cutOff returns the operation after a call that ended at the given time without a response from
-// the driver. A zero time leaves the operation unchanged.
-func (op Operation) cutOff(at time.Time) Operation {
+// withCutOffCall returns the operation after a call that ended at the given time without a response
+// from the driver. A zero time leaves the operation unchanged.
+func (op Operation) withCutOffCall(at time.Time) Operation {
 	if !at.IsZero() {
 		op.cutOffAt = at
 		op.Progress.CutOff = true

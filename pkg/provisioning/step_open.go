@@ -14,7 +14,8 @@ import (
 
 // An operation consists of all CreateVolume calls for one claim, and is recorded in a Lease. It is
 // "open" once a call has ended without a final answer, such as after a timeout. Its volume may then
-// exist, and only a response reveals the handle, so the request is repeated within these limits.
+// exist, and only a response reveals the handle, so the request is repeated within these limits. An
+// operation is "orphaned" if its claim no longer needs the volume.
 const (
 	// maxIdle is how long an operation lasts while its claim needs no volume or waits for a node.
 	maxIdle = 24 * time.Hour
@@ -56,9 +57,10 @@ type Progress struct {
 	EndsAt time.Time `json:"endsAt,omitzero"`
 }
 
-// withUnsavedVolume returns the progress after the API server has not accepted the PersistentVolume.
-// No Lease has the handle, so a restart or a new request loses the response as if the call had been
-// cut off. Each request that replaces this one may leave a volume behind, and needs its own report.
+// withUnsavedVolume returns the progress after the API server has refused the PersistentVolume. The
+// Lease doesn't store the handle, so a restart or a new request loses the driver's response, just as
+// if the call had been cut off. Each request that replaces the current one may leave a volume
+// behind, so the administrator must be told again.
 func (p Progress) withUnsavedVolume() Progress {
 	p.CutOff = true
 	p.ReplacementReported = false
@@ -88,16 +90,16 @@ const (
 	Orphaned
 )
 
-// IsOrphaned reports whether the claim is gone (nil), is being deleted, or is bound. That is true for
-// every healthy, bound claim: what is orphaned is not the claim, but any operation it still has.
+// IsOrphaned reports whether the claim is gone (nil), is being deleted, or is bound. The result is
+// true for every healthy, bound claim: it means that any operation for that claim is orphaned.
 func IsOrphaned(claim *corev1.PersistentVolumeClaim) bool {
 	return claim == nil || claim.DeletionTimestamp != nil || claim.Spec.VolumeName != ""
 }
 
-// StandingOf returns the standing of the claim of an open operation. claim and class are nil if
-// they are gone. node is the node of this process with --node-deployment, and is otherwise empty.
+// StandingOf returns whether the claim of an open operation still needs its volume. claim and class
+// are nil if they are gone. ownNode is the node of this process with --node-deployment, or else "".
 func StandingOf(
-	recorded *Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string,
+	recorded *Plan, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, ownNode string,
 ) Standing {
 	if IsOrphaned(claim) {
 		return Orphaned
@@ -107,7 +109,9 @@ func StandingOf(
 	if class != nil {
 		needsNode = WaitsForConsumer(class)
 	}
-	if selected := volume.SelectedNode(claim); needsNode && selected == "" || node != "" && selected != node {
+	if selectedNode := volume.SelectedNode(claim); needsNode && selectedNode == "" ||
+		ownNode != "" && selectedNode != ownNode {
+		// The scheduler has yet to select a node, or the claim is not assigned to this node.
 		return WaitingForNode
 	}
 	return Living
@@ -125,7 +129,7 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 		// The claim is back with the scheduler. The operation stays, because its volume may exist.
 		return s, afterNodeUnset(in)
 	case Abandoned:
-		// The controller has found a reason to give up, such as a lost node or too many orphans.
+		// The controller gives up, for example because too many operations are orphaned.
 		return m.abandon(s.Operation, in.Reason, in.Cause)
 	case Failed:
 		// The retry has failed before its call, for example because the Secret is missing.
@@ -139,8 +143,8 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 		}
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
 	case VolumeInUse:
-		// Another PersistentVolume has the directory or the handle of this orphaned operation, and
-		// is responsible for it, so nothing leaks.
+		// The operation is orphaned, and another PersistentVolume has the directory or the handle of
+		// its volume. That PersistentVolume is responsible for the data, so nothing leaks.
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case OperationEnded:
 		// An administrator or another process has taken the record, so no further call may be sent.
@@ -158,29 +162,29 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 	return s, nil
 }
 
-// recovered continues the operation of an earlier process.
-func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
+// resumeRecovered continues the operation of an earlier process.
+func (m Machine) resumeRecovered(in Recovered, now time.Time) (State, []Action) {
 	op := Operation{Plan: in.Plan, Recorded: !in.Unprotected, Recovered: true, Progress: in.Progress}
-	// A process that got as far as saving the PersistentVolume had no call running, unless its
-	// record says that one was cut off.
+	// The earlier process may have stopped during a call. If it has saved the PersistentVolume, a
+	// call can be running only if the Lease says that one was cut off.
 	if in.PV == "" || in.Progress.CutOff {
-		op = op.cutOff(in.Takeover.CutOffAt)
+		op = op.withCutOffCall(in.Takeover.CutOffAt)
 	}
 
-	hold := m.holdUntil(op)
+	deletableAt := m.holdUntil(op)
 	finished := !in.Progress.EndsAt.IsZero()
-	if finished && in.Progress.EndsAt.Before(hold) {
+	if finished && in.Progress.EndsAt.Before(deletableAt) {
 		// A restart must not extend the wait before the volume may be deleted.
-		hold = in.Progress.EndsAt
+		deletableAt = in.Progress.EndsAt
 	}
 
 	switch {
 	case in.PV != "":
 		// The earlier process has saved the PersistentVolume, so only the record remains to be ended.
-		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{hold}, ReleaseSource{in.Plan}}
+		return Saved{Claim: in.Plan.Claim, PV: in.PV}, []Action{EndOperation{deletableAt}, ReleaseSource{in.Plan}}
 	case finished:
-		// Somebody has removed the PersistentVolume since, and may have kept the volume. A repeated
-		// request could get that volume deleted.
+		// The operation had finished, but somebody has since removed its PersistentVolume, and may
+		// have kept the volume on purpose. Repeating the request could get that volume deleted.
 		return nil, []Action{EndOperation{}, ReleaseSource{in.Plan}}
 	}
 
@@ -193,39 +197,42 @@ func (m Machine) recovered(in Recovered, now time.Time) (State, []Action) {
 	if in.Takeover.OtherPod {
 		op.notBefore = delayEnds
 	}
-	// If the driver has responded to every call, as it does during an outage of its backend, the
-	// next call probably starts the restore. A snapshotter that has restarted too may be about to
-	// delete the snapshot, and some drivers no longer find a volume once its source is gone. Nobody
-	// is waiting for an orphaned operation, so it lets the snapshotter go first.
+
+	// If the driver has responded to every call with an error, as it does during an outage of its
+	// backend, the restore from a snapshot probably starts only with the next call. The snapshotter
+	// may have restarted too, and may be about to delete the snapshot. Some drivers no longer find a
+	// volume once its snapshot is gone. So if the operation is orphaned and no claim is waiting, the
+	// next call is delayed until the snapshotter has had time to act.
 	respondedToAll := in.Progress.Open && !in.Progress.CutOff
 	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
 		op.orphanNotBefore = delayEnds
 	}
 
-	// The source keeps its finalizer for now, but is watched from here on.
+	// ReleaseSource starts watching a source snapshot, which keeps its finalizer while it is needed.
 	return Uncertain{op}, []Action{ReleaseSource{in.Plan}}
 }
 
-// observed decides the next attempt of an open operation.
+// observed decides the next attempt of an open operation, after its claim has been read again.
 func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Action) {
 	spacing := m.Spacing(s.Plan)
-	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Standing == Orphaned, now)
-	s.Progress.WaitingSince = since(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
-	s.nodeGoneSince = since(s.nodeGoneSince, in.NodeGone, now)
-	s.Operation = s.withTopology(in, spacing, now)
+	s.Progress.OrphanedSince = trueSince(s.Progress.OrphanedSince, in.Standing == Orphaned, now)
+	s.Progress.WaitingSince = trueSince(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
+	s.nodeGoneSince = trueSince(s.nodeGoneSince, in.NodeGone, now)
+	s.Operation = s.withRepeatLimit(in, spacing, now)
 
 	if cause := s.expiry(in, now); cause != "" {
 		return m.abandon(s.Operation, ReportExpired, cause)
 	}
 	if in.Standing == WaitingForNode {
+		// No call is sent until the claim has a node that this process serves.
 		s.BusySince = time.Time{}
 		return s, []Action{Requeue{Delay: DelayExactly, After: m.RetryMax}}
 	}
-	if actions := s.leaveLostNode(in, spacing, now); actions != nil {
+	if actions := s.rescheduleIfNodeGone(in, spacing, now); actions != nil {
 		return s, actions
 	}
-	if delay := s.takeoverDelay(in.Standing, now); delay > 0 {
-		return s, []Action{Requeue{Delay: DelayExactly, After: delay}}
+	if remaining := s.takeoverDelay(in.Standing, now); remaining > 0 {
+		return s, []Action{Requeue{Delay: DelayExactly, After: remaining}}
 	}
 
 	if in.Err != nil {
@@ -241,8 +248,9 @@ func (op Operation) expiry(in Observed, now time.Time) string {
 		return "the PVC has not needed it here for 24 hours"
 	}
 
-	// If the class has changed, the request was probably wrong, and with some drivers each call for it
-	// makes other claims fail. Only a call that was cut off is likely to have created a volume.
+	// If the class of an orphaned operation has changed, the recorded request was probably wrong. With
+	// some drivers, each call with a wrong request makes other claims fail. The request is therefore
+	// repeated only if a call was cut off, because only such a call is likely to have created a volume.
 	isWorthRepeating := progress.CutOff && !hasLasted(progress.OrphanedSince, maxRequestAge, now)
 	if in.Standing == Orphaned && in.Changed && !isWorthRepeating {
 		return "the PVC no longer needs it, and its StorageClass has changed"
@@ -250,9 +258,9 @@ func (op Operation) expiry(in Observed, now time.Time) string {
 	return ""
 }
 
-// leaveLostNode returns the actions that send the claim back to the scheduler, now or after a wait. It
-// returns nil if the selected node exists, or if the driver may still be creating the volume for it.
-func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.Time) []Action {
+// rescheduleIfNodeGone returns the actions that send the claim back to the scheduler, now or later.
+// It returns nil if the selected node exists, or if the driver may still be creating the volume.
+func (op Operation) rescheduleIfNodeGone(in Observed, spacing time.Duration, now time.Time) []Action {
 	switch {
 	case !in.NodeGone:
 		// The selected node exists, or the claim has none.
@@ -271,11 +279,11 @@ func (op Operation) leaveLostNode(in Observed, spacing time.Duration, now time.T
 	return []Action{RecordEvent{EventFailed(gone)}, UnsetNode{in.SelectedNode}}
 }
 
-// takeoverDelay returns how much longer the first call after Machine.recovered has to wait.
+// takeoverDelay returns how much longer the first call must wait after a takeover from another process.
 func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duration {
 	switch {
 	case now.Before(op.notBefore):
-		// The driver needs time to see the volume of another pod's last call, or may create a second.
+		// The driver may create a second volume unless it has time to see the one from the other pod.
 		return op.notBefore.Sub(now)
 	case standing == Orphaned && now.Before(op.orphanNotBefore):
 		// An orphaned restore waits for the snapshotter, which may be about to delete the snapshot.
@@ -284,9 +292,9 @@ func (op Operation) takeoverDelay(standing Standing, now time.Time) time.Duratio
 	return 0
 }
 
-// withTopology returns the operation with an updated time limit for repeating its request,
-// depending on whether the request's topology still applies.
-func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Time) Operation {
+// withRepeatLimit returns the operation with an updated repeatUntil. That is the time limit for
+// repeating a request whose topology is outdated, for example because its node is gone.
+func (op Operation) withRepeatLimit(in Observed, spacing time.Duration, now time.Time) Operation {
 	outdated := in.NodeGone || in.topology == topologyOutdated
 	switch {
 	case !outdated && in.topology == topologyUnknown:
@@ -297,24 +305,26 @@ func (op Operation) withTopology(in Observed, spacing time.Duration, now time.Ti
 		op.repeatUntil = time.Time{}
 	case !op.repeatUntil.IsZero():
 		// The topology was outdated before, and the time limit is not prolonged.
-	case op.Recovered && !op.topologySeen:
-		// The topology was already outdated at the takeover, so the limit is short. To free such a
-		// claim, operators restart external-provisioner, which then forgets the topology.
+	case op.Recovered && !op.topologyCompared:
+		// The topology was already outdated when this process took over, so the limit is short.
+		// Administrators are used to freeing such a claim with a restart, because that makes
+		// external-provisioner forget the topology.
 		op.repeatUntil = now.Add(spacingsToSettle * spacing)
 	default:
 		// The topology has just become outdated. The driver gets time to finish the volume there.
 		op.repeatUntil = now.Add(maxRequestAge)
 	}
-	op.topologySeen = true
+	op.topologyCompared = true
 	return op
 }
 
 // mustRepeatRecordedRequest reports whether the request must be repeated even if its topology is
-// outdated. The driver may still be creating the volume there, so a request for another topology
-// would get AlreadyExists forever, or create a second volume.
+// outdated. While the driver may still be creating the volume, a request for another topology would
+// get AlreadyExists forever, or create a second volume. Storage that is local to the selected node
+// is exempt, because it is lost with that node.
 func (op Operation) mustRepeatRecordedRequest(now time.Time) bool {
 	inTime := op.repeatUntil.IsZero() || now.Before(op.repeatUntil)
-	return !op.Calls.idle && !op.Plan.isLocal() && inTime
+	return !op.Calls.driverIdle && !op.Plan.isLocal() && inTime
 }
 
 // NextRequest chooses between the recorded request and the request of the current plan. current is
@@ -325,25 +335,28 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 		return PrepareCall{Plan: recorded}
 	}
 
+	// The current plan is used if the class, the VolumeAttributesClass or the node has changed. It
+	// is also used after a final error or after maxRequestAge. If the recorded topology is outdated,
+	// mustRepeatRecordedRequest decides instead of these last two conditions.
 	changed := classOrNodeChanged(recorded, current) || attributesChanged(recorded, current)
-	renew := op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now)
+	mayReplace := op.Calls.LastFinal || hasLasted(op.Progress.RequestedAt, maxRequestAge, now)
 	if isOutdated(recorded, current.Request.GetAccessibilityRequirements()) {
-		renew = !op.mustRepeatRecordedRequest(now)
+		mayReplace = !op.mustRepeatRecordedRequest(now)
 	}
-	if changed || renew {
+	if changed || mayReplace {
 		return PrepareCall{Plan: current, Replaces: requestsDiffer(recorded, current), Changed: changed}
 	}
 
-	// The recorded request is repeated, but with the current objects. A Lease stores only some of
-	// their fields, and only the StorageClass may choose the Secrets.
-	kept := *recorded
-	kept.Claim = current.Claim
-	kept.Class = current.Class
-	kept.VAC = current.VAC
-	kept.Secrets = current.Secrets
-	kept.SourcePlace = current.SourcePlace
-	kept.SourceBytes = current.SourceBytes
-	return PrepareCall{Plan: &kept}
+	// The recorded request is repeated with the current objects, because a Lease stores only some of
+	// their fields. The Secrets are current too, because only the StorageClass may choose them.
+	repeated := *recorded
+	repeated.Claim = current.Claim
+	repeated.Class = current.Class
+	repeated.VAC = current.VAC
+	repeated.Secrets = current.Secrets
+	repeated.SourcePlace = current.SourcePlace
+	repeated.SourceBytes = current.SourceBytes
+	return PrepareCall{Plan: &repeated}
 }
 
 // retried begins another call of an open operation. The request is written to the Lease first.
@@ -371,11 +384,11 @@ func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Acti
 	return Creating{op}, append(actions, RecordOperation{})
 }
 
-// since returns when a condition began to hold, given the previous result as start. It returns zero
-// if the condition does not hold now.
-func since(start time.Time, holds bool, now time.Time) time.Time {
+// trueSince returns since when a condition has been true, or zero if it is false now. start is the
+// result of the previous call.
+func trueSince(start time.Time, isTrue bool, now time.Time) time.Time {
 	switch {
-	case !holds:
+	case !isTrue:
 		return time.Time{}
 	case start.IsZero():
 		return now
@@ -387,9 +400,9 @@ func hasLasted(start time.Time, d time.Duration, now time.Time) bool {
 	return !start.IsZero() && now.Sub(start) >= d
 }
 
-// SecretsChanged returns why the provisioner Secret of a recovered plan must not be used, or "" if
-// it may be used. The plan's StorageClass must still name that Secret. Otherwise, a user with
-// permission to write Leases could choose the Secret that the driver gets.
+// SecretsChanged returns why the provisioner Secret of a plan from a Lease must not be used, or ""
+// if it may be used. The plan's StorageClass must still name that Secret. Without this check, a user
+// with permission to write Leases could choose the Secret that the driver gets.
 //
 // class and claim are the current versions of the plan's objects, or nil if they do not exist.
 func (s Settings) SecretsChanged(

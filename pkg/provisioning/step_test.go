@@ -32,7 +32,7 @@ func TestStep(t *testing.T) {
 	refused := op
 	refused.Progress.CutOff = true
 	unanswered := op
-	unanswered.Calls = Calls{Unanswered: true, since: now}
+	unanswered.Calls = Calls{Unanswered: true, mayRunSince: now}
 	busy := status.Error(codes.Aborted, "busy")
 	for name, tc := range map[string]struct {
 		state State
@@ -56,19 +56,19 @@ func TestStep(t *testing.T) {
 			Unsaved{Operation: op, PV: modelPV}, PVExists{Name: "pv", Claim: bound}, Saved{Claim: modelClaim, PV: "pv"}, []string{"EndOperation", "RecordEvent", "Requeue", "ReleaseSource"},
 		},
 		"the PersistentVolume of a deleted claim is refused for less than a minute": {
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(time.Second - refusedFor)}, PVRefused{Err: errSome, Unwanted: true},
-			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(time.Second - refusedFor)}, []string{"RecordEvent", "Requeue"},
+			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(time.Second - maxRefusal)}, PVRefused{Err: errSome, Unwanted: true},
+			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(time.Second - maxRefusal)}, []string{"RecordEvent", "Requeue"},
 		},
 		"the PersistentVolume of a deleted claim is refused for a minute": {
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, PVRefused{Err: errSome, Unwanted: true},
-			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, []string{"RecordEvent", "DeleteVolume"},
+			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-maxRefusal)}, PVRefused{Err: errSome, Unwanted: true},
+			Unsaved{Operation: refused, PV: modelPV, RefusedSince: now.Add(-maxRefusal)}, []string{"RecordEvent", "DeleteVolume"},
 		},
 		"the PersistentVolume of an existing claim is refused": {
-			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-refusedFor)}, PVRefused{Err: errSome}, Unsaved{Operation: refused, PV: modelPV}, []string{"RecordEvent", "Requeue"},
+			Unsaved{Operation: op, PV: modelPV, RefusedSince: now.Add(-maxRefusal)}, PVRefused{Err: errSome}, Unsaved{Operation: refused, PV: modelPV}, []string{"RecordEvent", "Requeue"},
 		},
 		"the driver is busy": {
 			Creating{unanswered}, Failed{Claim: modelClaim, Err: busy, Call: &Call{Start: now, Outcome: outcome.Background, Code: codes.Aborted}},
-			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, since: now, idle: true}, BusySince: now, Progress: Progress{Open: true}}}, []string{"RecordEvent", "Requeue"},
+			Uncertain{Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, mayRunSince: now, driverIdle: true}, BusySince: now, Progress: Progress{Open: true}}}, []string{"RecordEvent", "Requeue"},
 		},
 		"a stuck operation was reported less than five minutes ago": {
 			Uncertain{Operation{Plan: modelPlan, ReportedAt: now.Add(time.Second - reportStuckEvery)}}, Stuck{"c"},

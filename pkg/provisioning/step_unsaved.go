@@ -10,8 +10,9 @@ import (
 )
 
 // stepUnsaved handles an input after the driver has created a volume, until its PersistentVolume is
-// saved. The work for one claim is an operation, which is "orphaned" if the claim no longer needs
-// the volume. To report a volume is to ask the administrator to look for it.
+// saved. The work for one claim is an operation, which is recorded in a Lease. An operation is
+// "orphaned" if the claim no longer needs the volume. To "report" a volume means to ask the
+// administrator to look for it in the storage system.
 func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Action) {
 	switch in := in.(type) {
 	case PVExists:
@@ -24,22 +25,24 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 		// The PersistentVolume is rejected and its class has changed, so a new request may succeed.
 		return s.reopen()
 	case Recorded:
-		// The operation has returned to its rejected PersistentVolume, which is now retried.
+		// The driver refused a new request, and the Lease has the earlier request again. The
+		// rejected PersistentVolume of that earlier request is now retried.
 		s.Recorded = !in.Unprotected
 		return s, []Action{SavePV{}}
 	case VolumeInUse:
 		// The volume may have somebody else's data, so it is neither saved nor deleted.
-		return m.withheld(s.Plan, in, now)
+		return m.withholdVolume(s.Plan, in, now)
 	case VolumeExtra:
-		// The claim has another volume, so this one is deleted, within the time limit for orphans.
-		s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, true, now)
+		// The claim has another volume, so this volume is deleted. The operation counts as orphaned
+		// from now on, which limits how long the deletion is retried.
+		s.Progress.OrphanedSince = trueSince(s.Progress.OrphanedSince, true, now)
 		return m.discard(s, DeleteVolume{Extra: true}, in.Err, now)
 	case VolumeDeleted:
 		// The operation ends only once the volume is gone, because nothing else knows its handle.
 		if in.Err != nil {
-			delay := backoff.Delay(time.Second, m.RetryMax, s.failedDeletes)
+			retryDelay := backoff.Delay(time.Second, m.RetryMax, s.failedDeletes)
 			s.failedDeletes++
-			return s, []Action{Requeue{Delay: DelayExactly, After: delay}}
+			return s, []Action{Requeue{Delay: DelayExactly, After: retryDelay}}
 		}
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case Abandoned:
@@ -55,6 +58,7 @@ func (m Machine) stepUnsaved(s Unsaved, in Input, now time.Time) (State, []Actio
 	return s, nil
 }
 
+// saved returns the actions that end an operation whose PersistentVolume exists.
 func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	switch {
 	case in.Retained:
@@ -71,7 +75,7 @@ func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 		actions = append(actions, RecordEvent{eventSucceeded(in.Name)})
 	}
 	if in.Claim == nil || in.Claim.Spec.VolumeName != "" {
-		// The claim may get no further update that would queue it.
+		// The claim is gone or already bound, so the informer may never queue it again. Queue it now.
 		actions = append(actions, Requeue{Delay: DelayExactly})
 	}
 	return append(actions, ReleaseSource{s.Plan})
@@ -81,36 +85,37 @@ func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 // the claim is deleted and the reclaim policy is Delete, the volume is eventually discarded.
 func (m Machine) refused(s Unsaved, in PVRefused, now time.Time) (State, []Action) {
 	s.Progress = s.Progress.withUnsavedVolume()
-	s.RefusedSince = since(s.RefusedSince, in.Unwanted, now)
-	s.Progress.OrphanedSince = since(s.Progress.OrphanedSince, in.Orphaned, now)
+	s.RefusedSince = trueSince(s.RefusedSince, in.Unwanted, now)
+	s.Progress.OrphanedSince = trueSince(s.Progress.OrphanedSince, in.Orphaned, now)
 
 	switch {
-	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, refusedFor, now):
-		// The PersistentVolume would only serve to delete the volume, and is invalid or keeps being
-		// rejected. So the volume is deleted without it.
+	case in.Unwanted && in.Invalid, hasLasted(s.RefusedSince, maxRefusal, now):
+		// The claim is deleted and the reclaim policy is Delete (RefusedSince is set only in that
+		// case), so the PersistentVolume would only serve to delete the volume. It is invalid or has
+		// been refused for too long, so the volume is deleted directly.
 		return m.discard(s, DeleteVolume{}, in.Err, now)
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
-		// The orphan can be neither saved nor deleted, and has reached its time limit.
+		// The volume of this orphaned operation can be neither saved nor deleted, and time is up.
 		return m.abandon(s.Operation, ReportExpired,
 			fmt.Sprintf("the PersistentVolume could not be saved for 24 hours: %v", in.Err))
 	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, in.Err)}, Requeue{}}
 }
 
-// discard deletes or reports a volume that won't get a PersistentVolume because of cause.
+// discard deletes or reports a volume that won't get a PersistentVolume. cause is the reason for that.
 func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time.Time) (State, []Action) {
-	next := Action(deletion)
-	switch until := m.holdUntil(s.Operation); {
+	nextAction := Action(deletion)
+	switch deletableAt := m.holdUntil(s.Operation); {
 	case s.Progress.Unattended:
 		// Another provisioner may have served the claim, so the volume may hold data and is kept.
 		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
-		// The deletion has not succeeded within the time limit of an orphan.
+		// The deletion has not succeeded within the time limit for orphaned operations.
 		return m.abandon(s.Operation, ReportExpired,
 			fmt.Sprintf("the volume could not be deleted for 24 hours; and %v", cause))
-	case now.Before(until):
+	case now.Before(deletableAt):
 		// A call that got no response may still be running, and would recreate the volume.
-		next = Requeue{Delay: DelayExactly, After: until.Sub(now)}
+		nextAction = Requeue{Delay: DelayExactly, After: deletableAt.Sub(now)}
 	}
-	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, next}
+	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, nextAction}
 }
