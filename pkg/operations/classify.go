@@ -32,8 +32,8 @@ const (
 	leaseForgotten
 	// leaseHeld means that another process holds the Lease.
 	leaseHeld
-	// leaseForeign means that the Lease belongs to another driver or node.
-	leaseForeign
+	// leaseUnrelated means that the Lease belongs to another driver or node.
+	leaseUnrelated
 	// leaseUnreadable is like leaseAbandoned, except that the operation can't be replayed.
 	leaseUnreadable
 )
@@ -43,7 +43,7 @@ const (
 // is when this process first read this version of the Lease.
 func (c *Config) classify(lease *coordinationv1.Lease, now, firstSeen time.Time) (leaseState, *Operation, error) {
 	if !c.names().owns(lease) {
-		return leaseForeign, nil, nil
+		return leaseUnrelated, nil, nil
 	}
 
 	forgotten := lease.Annotations[wellknown.AnnForgetOperation] == "true"
@@ -76,34 +76,39 @@ func (c *Config) isUntaken(known, live *coordinationv1.Lease) bool {
 	if known.UID != live.UID {
 		return false
 	}
+
+	// The Lease is untaken if this process holds it, or if its holder and operation are unchanged.
 	sameOperation := known.Annotations[wellknown.AnnOperation] == live.Annotations[wellknown.AnnOperation]
 	return holderOf(live) == c.Identity || holderOf(live) == holderOf(known) && sameOperation
 }
 
-// takeOver returns op with what its Lease shows about the previous holder: whether the record was
-// unattended, whether the holder ran in another pod, and when its call may have been cut off (ended
-// without a response).
-func (c *Config) takeOver(op Operation, lease *coordinationv1.Lease, now time.Time) Operation {
-	var written time.Time
+// withTakeover returns op with what its Lease shows about the previous holder: whether the record
+// was unattended, whether the holder ran in another pod, and when the holder's CreateVolume call may
+// have been cut off (ended without a response).
+func (c *Config) withTakeover(op Operation, lease *coordinationv1.Lease, now time.Time) Operation {
+	var writtenAt time.Time
 	if lease.Spec.RenewTime != nil {
-		written = lease.Spec.RenewTime.Time
+		writtenAt = lease.Spec.RenewTime.Time
 	}
-	if now.Sub(written) >= unattendedAfter || c.ForeignLeaderSince != nil && c.ForeignLeaderSince(written) {
+	if now.Sub(writtenAt) >= unattendedAfter ||
+		c.ForeignLeaderSince != nil && c.ForeignLeaderSince(writtenAt) {
+		// Another provisioner may have served the claim, so this operation must not delete the volume.
 		op.Progress.Unattended = true
 	}
 
-	last, hasStatus := readStatus(lease, op.Claim.UID)
-	samePod := c.SamePod != nil && c.SamePod(cmp.Or(holderOf(lease), last.LeftBy))
+	status, hasStatus := readStatus(lease, op.Claim.UID)
+	samePod := c.SamePod != nil && c.SamePod(cmp.Or(holderOf(lease), status.LeftBy))
 	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
 	switch {
-	case last.CutOff:
-		// A call was cut off, or its result wasn't saved. The time is unknown, so assume the latest.
-	case holderOf(lease) == "" && last.LeftBy != "":
+	case status.CutOff:
+		// A call was cut off, or its result wasn't saved. The time is unknown, so CutOffAt stays now.
+	case holderOf(lease) == "" && status.LeftBy != "":
 		// The holder shut down gracefully, when none of its calls was running.
 		op.Takeover.CutOffAt = time.Time{}
-	case hasStatus && !last.Open && samePod:
-		// The only call followed a write of the Lease, whose time comes from this pod's clock.
-		op.Takeover.CutOffAt = written
+	case hasStatus && !status.Open && samePod:
+		// The status shows no earlier call, so the holder was making its first call. That call
+		// followed a write of the Lease, and the time of the write comes from this pod's clock.
+		op.Takeover.CutOffAt = writtenAt
 	}
 	return op
 }
@@ -125,28 +130,28 @@ func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation
 		return Operation{}, fmt.Errorf("the operation belongs to node %q, not to %q", op.Node, n.node)
 	}
 
-	last, _ := readStatus(lease, op.Claim.UID)
-	op.ClassDigest = last.ClassDigest
-	op.Progress = last.Progress
+	status, _ := readStatus(lease, op.Claim.UID)
+	op.ClassDigest = status.ClassDigest
+	op.Progress = status.Progress
 	return op, nil
 }
 
 // mayTakeOver reports whether the Lease has no other holder, or one that has stopped renewing it.
-//
-// A leader doesn't have to wait, because the calls of its predecessor ended before the leader Lease
-// became free. Other processes wait until the Lease expires, either by its renewTime plus a margin
-// for the holder's clock, or because it has stayed unchanged for its whole duration. If the holder
-// is still alive after all, both processes request the same volume name. The holder's next write of
-// the Lease then conflicts, and it gets ErrLost.
+// If the holder is still alive after all, both processes request the same volume name. The holder's
+// next write of the Lease then conflicts, and the holder gets ErrLost.
 func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, firstSeen time.Time) bool {
 	holder := holderOf(lease)
 	if c.Exclusive || holder == "" || holder == c.Identity || (c.SamePod != nil && c.SamePod(holder)) {
+		// No other live process holds the Lease. A leader (Exclusive) can rely on that, because the
+		// calls of its predecessor ended before the leader Lease became free.
 		return true
 	}
 	if lease.Spec.LeaseDurationSeconds == nil || lease.Spec.RenewTime == nil {
 		return true // This program didn't write the Lease, because it sets both fields.
 	}
 
+	// The Lease has expired if its renewTime is too old, with a margin for the holder's clock, or if
+	// this process has seen it unchanged for its whole duration.
 	duration := time.Duration(*lease.Spec.LeaseDurationSeconds) * time.Second
 	return now.After(lease.Spec.RenewTime.Add(duration+clockMargin)) || now.Sub(firstSeen) > duration
 }

@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	// maxTopologyBytes is the JSON length above which a topology requirement is reduced.
+	// maxTopologyBytes is the JSON length above which a topology requirement is reduced to one term.
 	maxTopologyBytes = 8 << 10
-	// compressAbove is the length of the JSON of a request above which it is compressed. etcd stores the
-	// whole record again at each renewal, and a topology requirement is most of it.
+	// compressAbove is the JSON length above which a request is compressed. etcd stores the whole
+	// Lease again at each renewal, and a topology requirement makes up most of a large Lease.
 	compressAbove = 2 << 10
 	// maxBytes limits the JSON of an operation. All annotations of an object share 256 KiB, so this
 	// leaves room for the others.
@@ -74,7 +74,7 @@ type secretRefs struct {
 // Encode returns the operation as JSON for the Lease with the given UID. The same operation always
 // results in the same text. A long topology requirement is reduced to one term. Encode fails if the
 // operation is too large for an annotation, or if the request isn't valid UTF-8.
-func Encode(op Operation, lease types.UID) (string, error) {
+func Encode(op Operation, leaseUID types.UID) (string, error) {
 	requirement := op.Request.GetAccessibilityRequirements()
 	if isLong(requirement) {
 		requirement = firstTerm(requirement)
@@ -86,7 +86,7 @@ func Encode(op Operation, lease types.UID) (string, error) {
 	}
 
 	stored := wire{
-		header:    header{Version: Version, LeaseUID: lease},
+		header:    header{Version: Version, LeaseUID: leaseUID},
 		Operation: op,
 		Secrets:   secretRefs(op.Secrets),
 		Request:   request,
@@ -96,7 +96,8 @@ func Encode(op Operation, lease types.UID) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("compress the CreateVolume request: %w", err)
 		}
-		// Base64 makes random text, such as keys, longer than it was.
+		// JSON stores the compressed bytes as Base64. For text that compresses badly, such as keys,
+		// the result is longer than the original.
 		if base64.StdEncoding.EncodedLen(len(compressed)) < len(request) {
 			stored.Request = nil
 			stored.Compressed = compressed
@@ -115,9 +116,9 @@ func Encode(op Operation, lease types.UID) (string, error) {
 
 // isLong reports whether the JSON of the requirement is longer than about maxTopologyBytes. It
 // stops as soon as it knows, because a requirement can have two terms for each node.
-func isLong(r *csi.TopologyRequirement) bool {
+func isLong(requirement *csi.TopologyRequirement) bool {
 	size := 0
-	for _, terms := range [][]*csi.Topology{r.GetRequisite(), r.GetPreferred()} {
+	for _, terms := range [][]*csi.Topology{requirement.GetRequisite(), requirement.GetPreferred()} {
 		for _, term := range terms {
 			size += len(`{"segments":{}}`)
 			for key, value := range term.GetSegments() {
@@ -133,21 +134,21 @@ func isLong(r *csi.TopologyRequirement) bool {
 
 // firstTerm returns a requirement with only the first preferred term or, if no term is preferred,
 // the first requisite term.
-func firstTerm(r *csi.TopologyRequirement) *csi.TopologyRequirement {
-	terms := r.GetPreferred()
+func firstTerm(requirement *csi.TopologyRequirement) *csi.TopologyRequirement {
+	terms := requirement.GetPreferred()
 	if len(terms) == 0 {
-		terms = r.GetRequisite()
+		terms = requirement.GetRequisite()
 	}
 	return &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
 // Decode is the reverse of Encode. It returns ErrOtherLease if the text names another Lease UID.
-func Decode(text string, lease types.UID) (Operation, error) {
-	return Reader{}.decode(text, lease)
+func Decode(text string, leaseUID types.UID) (Operation, error) {
+	return Reader{}.decode(text, leaseUID)
 }
 
 // decode is like Decode, but omits the Request if it exceeds the Reader's limit.
-func (r Reader) decode(text string, lease types.UID) (Operation, error) {
+func (r Reader) decode(text string, leaseUID types.UID) (Operation, error) {
 	var h header
 	if err := json.Unmarshal([]byte(text), &h); err != nil {
 		return Operation{}, fmt.Errorf("the operation is not valid JSON: %w", err)
@@ -156,8 +157,8 @@ func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 	case h.Version != Version:
 		return Operation{}, fmt.Errorf("unknown version %d of the operation, this program supports version %d",
 			h.Version, Version)
-	case h.LeaseUID != lease:
-		return Operation{}, fmt.Errorf("%w: %q, this Lease has %q", ErrOtherLease, h.LeaseUID, lease)
+	case h.LeaseUID != leaseUID:
+		return Operation{}, fmt.Errorf("%w: %q, this Lease has %q", ErrOtherLease, h.LeaseUID, leaseUID)
 	}
 
 	var stored wire
@@ -173,7 +174,7 @@ func (r Reader) decode(text string, lease types.UID) (Operation, error) {
 		request, err = decompress(stored.Compressed, cmp.Or(r.MaxRequestBytes, maxRequestBytes))
 	}
 	if errors.Is(err, errLongRequest) && r.MaxRequestBytes > 0 {
-		return op, op.validate()
+		return op, op.validate() // The Reader's own limit was exceeded, so only the request is left out.
 	}
 	if err != nil {
 		return Operation{}, fmt.Errorf("decompress the CreateVolume request: %w", err)
@@ -217,21 +218,21 @@ func (op Operation) validate() error {
 var compressors sync.Pool
 
 func compress(text []byte) ([]byte, error) {
-	w, reused := compressors.Get().(*gzip.Writer)
+	writer, reused := compressors.Get().(*gzip.Writer)
 	if !reused {
-		w, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // Only an invalid level is an error.
+		writer, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // Only an invalid level is an error.
 	}
-	defer compressors.Put(w)
+	defer compressors.Put(writer)
 
-	var b bytes.Buffer
-	w.Reset(&b)
-	if _, err := w.Write(text); err != nil {
+	var buffer bytes.Buffer
+	writer.Reset(&buffer)
+	if _, err := writer.Write(text); err != nil {
 		return nil, err
 	}
-	if err := w.Close(); err != nil {
+	if err := writer.Close(); err != nil {
 		return nil, err
 	}
-	return b.Bytes(), nil
+	return buffer.Bytes(), nil
 }
 
 func decompress(data []byte, limit int) ([]byte, error) {
@@ -288,7 +289,7 @@ func unmarshalRequest(text []byte) (*csi.CreateVolumeRequest, error) {
 	if err := protojson.Unmarshal(text, req); err != nil {
 		return nil, err
 	}
-	if len(req.GetSecrets()) > 0 {
+	if len(req.GetSecrets()) > 0 { // MarshalRequest never writes secrets.
 		return nil, errors.New(`unknown field "secrets"`)
 	}
 	return req, nil

@@ -23,9 +23,9 @@ const placeholderUID = types.UID("00000000-0000-0000-0000-000000000000")
 // created Lease. A larger difference suggests that the Lease is a copy.
 const maxCreateDelay = time.Minute
 
-// labelExcludeFromBackup keeps a Lease out of Velero's backups, because restoring it over the
-// existing Lease could revive a finished operation. It isn't among the labels that identify our
-// Leases, because the Leases of earlier releases lack it.
+// labelExcludeFromBackup keeps a Lease out of Velero's backups, because restoring a backup over the
+// existing Lease could revive a finished operation. The label isn't used to select Leases, because
+// the Leases of earlier releases lack it.
 const labelExcludeFromBackup = "velero.io/exclude-from-backup"
 
 // content is what the annotations of a Lease say about a CreateVolume operation. The zero value is
@@ -37,9 +37,9 @@ type content struct {
 }
 
 // operationStatus is the JSON in the annotation AnnOperationStatus. It is separate from the
-// operation, so that releases that don't know about it can still finish the operation.
+// operation, so that older releases, which don't know the status, can still finish the operation.
 type operationStatus struct {
-	// Claim ties the status to its operation, because those releases leave the annotation behind
+	// Claim ties the status to its operation, because older releases leave the annotation behind
 	// when they reuse the Lease.
 	Claim       types.UID `json:"claimUID"`
 	ClassDigest string    `json:"classDigest,omitempty"`
@@ -70,7 +70,7 @@ func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, 
 
 // fill writes the content into the Lease object. This process becomes the holder, unless the
 // content has no operation or the process is releasing it.
-func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now time.Time) error {
+func (c *Config) fill(lease *coordinationv1.Lease, wanted content, acquired, now time.Time) error {
 	if lease.Labels == nil {
 		lease.Labels = map[string]string{}
 	}
@@ -85,18 +85,18 @@ func (c *Config) fill(lease *coordinationv1.Lease, with content, acquired, now t
 	delete(lease.Annotations, wellknown.AnnForgetOperation)
 	delete(lease.Annotations, wellknown.AnnOperation)
 	delete(lease.Annotations, wellknown.AnnOperationStatus)
-	if with.operation == "" {
+	if wanted.operation == "" {
 		return nil
 	}
 
-	text, err := json.Marshal(with.status)
+	text, err := json.Marshal(wanted.status)
 	if err != nil {
 		return fmt.Errorf("encode the status of the operation: %w", err)
 	}
-	operation := strings.Replace(with.operation, string(placeholderUID), string(lease.UID), 1)
+	operation := strings.Replace(wanted.operation, string(placeholderUID), string(lease.UID), 1)
 	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnOperation, operation)
 	metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnOperationStatus, string(text))
-	if with.status.LeftBy == "" {
+	if wanted.status.LeftBy == "" {
 		lease.Spec.HolderIdentity = new(c.Identity)
 	}
 	return nil
@@ -109,9 +109,10 @@ func isAsCreated(lease *coordinationv1.Lease) bool {
 	return renewed != nil && lease.CreationTimestamp.Sub(renewed.Time).Abs() <= maxCreateDelay
 }
 
-// recordedUID returns the UID that the operation in the Lease must name. That is empty for the
-// operation with which the Lease was created, because the UID wasn't known yet.
-func recordedUID(lease *coordinationv1.Lease) types.UID {
+// expectedLeaseUID returns the Lease UID that the stored operation must name to be accepted. That is
+// normally the Lease's own UID, which rules out copies. But the operation with which a Lease was
+// created names no UID, because the API server hadn't assigned one yet.
+func expectedLeaseUID(lease *coordinationv1.Lease) types.UID {
 	var h header
 	if isAsCreated(lease) &&
 		json.Unmarshal([]byte(lease.Annotations[wellknown.AnnOperation]), &h) == nil &&
@@ -123,13 +124,13 @@ func recordedUID(lease *coordinationv1.Lease) types.UID {
 
 // operationIn decodes the operation in the Lease.
 func (r Reader) operationIn(lease *coordinationv1.Lease) (Operation, error) {
-	return r.decode(lease.Annotations[wellknown.AnnOperation], recordedUID(lease))
+	return r.decode(lease.Annotations[wellknown.AnnOperation], expectedLeaseUID(lease))
 }
 
 // withPlaceholder returns the JSON of the Lease's operation, with placeholderUID as the Lease's UID.
 func withPlaceholder(lease *coordinationv1.Lease) string {
 	text := lease.Annotations[wellknown.AnnOperation]
-	if uid := recordedUID(lease); uid != "" {
+	if uid := expectedLeaseUID(lease); uid != "" {
 		return strings.Replace(text, string(uid), string(placeholderUID), 1)
 	}
 	return strings.Replace(text, `"leaseUID":""`, `"leaseUID":"`+string(placeholderUID)+`"`, 1)

@@ -37,11 +37,12 @@ func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 
 	now := time.Now()
 	since := now
-	if last := s.stopAwaiting(claim, volumeName); last != nil {
-		since = last.since
+	if earlier := s.removeWaitingDeletion(claim, volumeName); earlier != nil {
+		since = earlier.since // The caller has asked before, so its wait continues.
 	}
 	deadline := s.deletionDeadline(claim, volumeName, since, now)
 	if s.cfg.ReadOnly || !now.Before(deadline) {
+		// Recording is disabled, no record delays the deletion, or the wait is over.
 		return true
 	}
 
@@ -53,17 +54,18 @@ func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 	return false
 }
 
-// stopAwaiting removes the waiting deletion of the volume and returns it, or nil if there is none.
-// The caller must hold mu.
-func (s *Store) stopAwaiting(claim types.UID, volume string) *waitingDeletion {
-	last := s.waitingDeletions[claim][volume]
-	if last != nil {
-		last.timer.Stop()
+// removeWaitingDeletion removes the waiting deletion of the volume and returns it, or nil if there
+// is none. The caller must hold mu.
+func (s *Store) removeWaitingDeletion(claim types.UID, volume string) *waitingDeletion {
+	deletion := s.waitingDeletions[claim][volume]
+	if deletion != nil {
+		deletion.timer.Stop()
+		// Remove the volume, and also the claim if this was its last volume.
 		if delete(s.waitingDeletions[claim], volume); len(s.waitingDeletions[claim]) == 0 {
 			delete(s.waitingDeletions, claim)
 		}
 	}
-	return last
+	return deletion
 }
 
 // forgetDeletions removes the deletions that have waited for a long time, because somebody else may
@@ -72,7 +74,7 @@ func (s *Store) forgetDeletions() {
 	for claim, volumes := range s.waitingDeletions {
 		for volume, deletion := range volumes {
 			if time.Since(deletion.since) > deleteAfter {
-				s.stopAwaiting(claim, volume)
+				s.removeWaitingDeletion(claim, volume)
 				s.notify(claim) // If the deletion is still pending, the caller asks again.
 			}
 		}
@@ -80,32 +82,37 @@ func (s *Store) forgetDeletions() {
 }
 
 // deletionDeadline starts to clear the records of the volume, and returns until when its deletion
-// must wait. The caller must hold mu.
-//
-// A volume that is recreated after a crash loses no data, so the wait for a Lease that can't be
-// cleared is limited, unlike in Retain. While this process still has the operation, the deadline
-// keeps moving, because the operation's own retry would recreate the volume.
+// must wait. since is when the deletion began to wait. The caller must hold mu.
 func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
-	matches := func(about subject) bool { return about.claim == claim && (volume == "" || about.volume == volume) }
+	matches := func(record recordSummary) bool {
+		return record.claim == claim && (volume == "" || record.volume == volume)
+	}
+
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		// The Leases haven't been read yet. askAgain may start a search for them, but the deletion
-		// doesn't wait for it. Otherwise, without permissions for Leases, each retry of the
-		// deletion would look as if a record delayed it.
-		s.discovery.askAgain(now)
+		// The Leases haven't been read yet. If RBAC has been denying that, ask for a new search, but
+		// don't wait for it. If the deletion waited, each of its retries would look as if a record
+		// delayed it.
+		s.discovery.requestSearchIfPaused(now)
 		return s.discovery.failure.deadline(since, now, maxWait)
-	case e != nil && matches(e.subject):
+	case e != nil && matches(e.recordSummary):
+		// This process still has the operation, and its next retry would recreate the volume. So the
+		// deadline keeps moving until the operation ends.
 		return now.Add(maxWait)
 	}
 
 	for _, slot := range s.slots {
 		switch other := slot.foreign; {
-		case other != nil && other.op != nil && matches(subjectOf(other.op)):
+		case other != nil && other.op != nil && matches(summaryOf(other.op)):
+			// Another process's record delays the deletion only until the time that it names, if any.
 			deadline = later(deadline, other.op.Progress.EndsAt)
-		case slices.ContainsFunc(slot.subjects, matches):
-			s.hurry(slot)
-			cleared := s.obstacleOf(slot).deadline(later(since, slot.holdUntil()), now, maxWait)
-			deadline = later(deadline, later(cleared, slot.holdUntil()))
+		case slices.ContainsFunc(slot.possibleRecords, matches):
+			// Wait until the record may be cleared (holdUntil), and then for the write that clears
+			// it. Unlike in Retain, the wait for that write is limited, because a volume that is
+			// recreated after a crash loses no data.
+			s.scheduleUrgently(slot)
+			giveUpAt := s.outageOf(slot).deadline(later(since, slot.holdUntil()), now, maxWait)
+			deadline = later(deadline, later(giveUpAt, slot.holdUntil()))
 		}
 	}
 	return deadline
@@ -119,21 +126,24 @@ func (s *Store) wakeDeletion(claim types.UID) {
 }
 
 // Retain clears the records of a volume whose reclaim policy was changed to Retain. It returns an
-// error for as long as such a record may remain, with no time limit. Once the PersistentVolume is
-// gone, a later process would replay the record and delete the data.
+// error for as long as a record with the old policy may remain, with no time limit. If such a record
+// outlived the PersistentVolume, a later process would repeat its request and delete the data.
 func (s *Store) Retain(name string) error {
 	s.mu.Lock()
 	defer s.unlock()
 
+	// Any Lease could have such a record, so wait for the search, unless the API server refuses it.
 	if d := &s.discovery; !d.done && !apierr.Refused(d.failure.err) {
 		return errors.Join(errors.New("the Leases of operations are not read yet"), d.failure.err)
 	}
 
 	var err error
 	for _, slot := range s.slots {
-		if slices.ContainsFunc(slot.subjects, func(about subject) bool { return about.volume == name && !about.retains }) {
+		if slices.ContainsFunc(slot.possibleRecords, func(record recordSummary) bool {
+			return record.volume == name && !record.retains
+		}) {
 			slot.finished = nil // There is no deletion to delay.
-			s.hurry(slot)
+			s.scheduleUrgently(slot)
 			err = fmt.Errorf("%w: %s", errNotCleared, s.cfg.names().leaseName(slot.number))
 			if slot.failure.err != nil {
 				return fmt.Errorf("%w: %w", err, slot.failure.err)

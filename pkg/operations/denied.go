@@ -4,7 +4,8 @@ import "time"
 
 // The Store searches for the Leases in which other processes have recorded operations. Many drivers
 // don't grant access to Leases, and denied requests trigger security alerts. So while RBAC denies
-// the searches, they become rare, unless a claim or a deletion needs a current answer.
+// the searches, the Store pauses them. During a pause, it searches only every few minutes, or when a
+// claim or a deletion needs a current answer.
 
 const (
 	// pauseAfter is how long RBAC must refuse the searches before they pause. An API server that is
@@ -15,7 +16,8 @@ const (
 )
 
 // pauseIfDenied takes the result of each search, and reports whether the searches are paused. They
-// never pause once a search has succeeded, because other processes may then have records.
+// never pause once a search has succeeded, because other processes may then have records. The caller
+// must hold Store.mu.
 func (d *discovery) pauseIfDenied(err error, now time.Time) bool {
 	switch {
 	case d.done, !lacksPermission(err):
@@ -25,25 +27,25 @@ func (d *discovery) pauseIfDenied(err error, now time.Time) bool {
 	}
 	d.failure.paused = !d.deniedSince.IsZero() && now.Sub(d.deniedSince) >= pauseAfter
 
-	// This search also serves the callers of askAgain that asked while it was running.
-	d.askedAt = time.Time{}
+	// This search also satisfies any request for a search that was made while it was running.
+	d.searchRequestedAt = time.Time{}
 	select {
-	case <-d.asked:
+	case <-d.searchNow:
 	default:
 	}
 	return d.failure.paused
 }
 
-// askAgain starts a search during a pause, if the last refusal is older than it could be without
-// the pause. It returns until when a claim should wait for that search, or zero if no search is
-// needed. The search wakes the claim when it ends.
-func (d *discovery) askAgain(now time.Time) time.Time {
+// requestSearchIfPaused starts a search if the searches are paused and the last refusal is older
+// than the normal backoff. It returns until when the caller should wait for that search, or zero if
+// no search is needed. The search wakes the caller when it ends. The caller must hold Store.mu.
+func (d *discovery) requestSearchIfPaused(now time.Time) time.Time {
 	if !d.failure.paused || now.Sub(d.failure.last) < retryMax {
 		return time.Time{}
 	}
-	if d.askedAt.IsZero() {
-		d.askedAt = now
-		signal(d.asked)
+	if d.searchRequestedAt.IsZero() {
+		d.searchRequestedAt = now
+		signal(d.searchNow)
 	}
-	return d.askedAt.Add(recordWait)
+	return d.searchRequestedAt.Add(recordWait)
 }

@@ -30,12 +30,13 @@ type Rights interface {
 //
 // Deprecated: Use Record, which waits.
 func (s *Store) Begin(op Operation) Status {
-	e, added := s.put(op, true)
-	result, _ := s.advance(e, true, time.Now())
+	e, added := s.put(op, true /* isFirstCall */)
+	result, _ := s.advance(e, true /* isFirstCall */, time.Now())
 	if added && result.State == Waiting {
 		go func() {
-			changed := func(error) { s.cfg.Listener.Changed(op.Claim.UID) }
-			changed(s.await(wait.ContextForChannel(s.stopped), e, true, changed).Err)
+			// Notify the listener of each error that delays the record, and when the wait is over.
+			notify := func(error) { s.cfg.Listener.Changed(op.Claim.UID) }
+			notify(s.await(wait.ContextForChannel(s.runEnded), e, true /* isFirstCall */, notify).Err)
 		}()
 	}
 	return result
@@ -53,13 +54,13 @@ func (s *Store) Check(ctx context.Context, claim types.UID) error {
 		return s.Stopped(claim)
 	}
 
-	r := request{verb: getLease, slot: e.slot, subjectsBefore: e.slot.subjects, sentAt: time.Now()}
-	r.slot.inFlight = true
-	s.pace.started(r.sentAt)
+	req := request{verb: getLease, slot: e.slot, recordsBeforeRequest: e.slot.possibleRecords, sentAt: time.Now()}
+	req.slot.inFlight = true
+	s.pace.noteStart(req.sentAt)
 	s.unlock()
 
-	lease, err := s.do(ctx, r)
-	s.handle(klog.FromContext(ctx), r, lease, err)
+	lease, err := s.callAPI(ctx, req)
+	s.handleResponse(klog.FromContext(ctx), req, lease, err)
 	return cmp.Or(s.Stopped(claim), err)
 }
 

@@ -23,22 +23,23 @@ type discovery struct {
 	// byName reports that listing Leases is forbidden, so that they are read by name.
 	byName  bool
 	failure outage
-	// saved holds the names that were passed to VolumeSaved since the last search, and when.
-	saved map[string]time.Time
+	// savedVolumes holds the names that were passed to VolumeSaved since the last search, and when.
+	savedVolumes map[string]time.Time
 
 	// deniedSince is the time since which RBAC has denied every search, or zero. denied.go
 	// maintains it and the following fields.
 	deniedSince time.Time
-	// askedAt is when a caller began to wait for the next search, or zero if none is waiting.
-	askedAt time.Time
-	// asked ends the pause before the next search.
-	asked chan struct{}
+	// searchRequestedAt is when a caller asked for the next search, or zero if none has.
+	searchRequestedAt time.Time
+	// searchNow ends the pause before the next search.
+	searchNow chan struct{}
 }
 
-// foreign is a Lease that another process has written.
+// foreign describes a Lease that another process has written. It is part of the Lease's slot, which
+// is the Store's state for one Lease.
 type foreign struct {
 	state leaseState
-	// op is the operation in the Lease, or nil if there is none that can be replayed.
+	// op is the operation in the Lease, or nil if there is none that can be replayed (sent again).
 	op *Operation
 	// since is when this process first read the current version of the Lease.
 	since time.Time
@@ -77,9 +78,10 @@ func (s *Store) discover(ctx context.Context) {
 
 		wait := leaseDuration
 		if !needed && (byName || s.cfg.KeepsConnection && !s.cfg.ReadOnly) {
-			// The list keeps an otherwise idle connection open. It also shows when listing has
-			// become possible, in which case a new search resets byName.
-			needed = s.mayList(ctx) && byName
+			// No search is needed, but a small LIST request still has two uses. It keeps an idle
+			// connection open, and it shows whether listing is still forbidden. If listing has become
+			// possible, a new search resets byName.
+			needed = s.tryList(ctx) && byName
 		}
 		if needed {
 			wait = s.search(ctx)
@@ -89,14 +91,14 @@ func (s *Store) discover(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(wait):
-		case <-s.discovery.asked:
+		case <-s.discovery.searchNow:
 		}
 	}
 }
 
-// mayList reports whether Leases can be listed now. A refusal may be temporary, because an API
-// server that is starting refuses requests for a moment.
-func (s *Store) mayList(ctx context.Context) bool {
+// tryList sends a LIST request for Leases, and reports whether it succeeded. An earlier refusal may
+// have been temporary, because an API server that is starting refuses requests for a moment.
+func (s *Store) tryList(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := s.cfg.Leases.List(ctx, metav1.ListOptions{LabelSelector: s.cfg.names().selector(), Limit: 1})
@@ -120,6 +122,7 @@ func (s *Store) search(ctx context.Context) time.Duration {
 
 	s.mu.Lock()
 	defer s.unlock()
+
 	state := &s.discovery
 	wait := leaseDuration
 	if err == nil {
@@ -128,7 +131,7 @@ func (s *Store) search(ctx context.Context) time.Duration {
 			s.pace.lateAt = time.Time{}
 		}
 		state.byName = byName
-		s.update(logger, leases, start)
+		s.applySearch(logger, leases, start)
 		state.done = true
 		state.failure = outage{}
 	} else {
@@ -142,23 +145,22 @@ func (s *Store) search(ctx context.Context) time.Duration {
 		wait = pausedInterval
 	}
 
-	s.logHealth(logger)
+	s.logRecordingState(logger)
 	if state.done || state.failure.outlasts(maxWait, time.Now()) {
+		// Ready returns after the first success, or when the searches are refused or keep failing.
 		s.callbacks = append(s.callbacks, s.markReady)
 	}
-	s.wakeCalls()
+	s.wakeCallers()
 	for claim := range s.waitingDeletions {
 		s.notify(claim)
 	}
 	return wait
 }
 
-// update applies the result of a search that began at start to the slots (the Store's view of each
-// Lease) that this process isn't using. The caller must hold mu.
-//
-// It skips a slot whose request is in flight or was answered after start. The list may be older
-// than that response, and would bring back a record that has been cleared.
-func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease, start time.Time) {
+// applySearch updates the slots from the Leases that a search has found. start is when the search
+// began. The caller must hold mu.
+func (s *Store) applySearch(logger klog.Logger, leases map[int]*coordinationv1.Lease, start time.Time) {
+	// Forget the Leases of other processes that no longer exist.
 	maps.DeleteFunc(s.slots, func(number int, slot *slot) bool { return slot.foreign != nil && leases[number] == nil })
 
 	for number, lease := range leases {
@@ -168,17 +170,20 @@ func (s *Store) update(logger klog.Logger, leases map[int]*coordinationv1.Lease,
 			known = &slot{number: number, answeredAt: start}
 			s.slots[number] = known
 		case known.inFlight, known.answeredAt.After(start), known.foreign == nil && !known.isFree():
+			// This process has sent a request for the Lease during the search, or is using the Lease.
+			// The search result may be out of date, and could bring back a record that was cleared.
 			continue
 		}
 
 		s.observe(logger, known, lease)
-		if f := known.foreign; f != nil && f.state == leaseAbandoned {
+		if other := known.foreign; other != nil && other.state == leaseAbandoned {
 			s.adopt(known)
 		}
 		s.schedule(known)
 	}
 
-	maps.DeleteFunc(s.discovery.saved, func(_ string, at time.Time) bool { return at.Before(start) })
+	// A name that was saved during this search is kept for the next search.
+	maps.DeleteFunc(s.discovery.savedVolumes, func(_ string, at time.Time) bool { return at.Before(start) })
 }
 
 // observe updates the slot from a Lease that another process has written. The caller must hold mu.
@@ -190,12 +195,13 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 	}
 	slot.lease = lease
 	slot.foreign = other
-	slot.subjects = nil
+	slot.possibleRecords = nil
 	slot.failure = outage{}
 
+	// Store the Lease's state and operation in other, and act on that state.
 	var err error
 	switch other.state, other.op, err = s.cfg.classify(lease, now, other.since); other.state {
-	case leaseForeign:
+	case leaseUnrelated:
 		// The slot stays foreign, so this process leaves the Lease alone.
 	case leaseFree:
 		slot.foreign = nil
@@ -203,7 +209,7 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 		logger.Info("An administrator ended the operation", "lease", klog.KObj(lease),
 			"operation", lease.Annotations[wellknown.AnnOperation])
 		slot.foreign = nil
-		slot.subjects = []subject{{}} // The empty subject causes the Lease to be cleared.
+		slot.possibleRecords = []recordSummary{{}} // The empty summary causes the Lease to be cleared.
 	case leaseUnreadable:
 		if other.reported != err.Error() {
 			other.reported = err.Error()
@@ -211,22 +217,23 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 			s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Reported(lease, err) })
 		}
 	case leaseHeld, leaseAbandoned:
-		// The record of a volume that has a PersistentVolume can be cleared. But a predecessor's
-		// record goes to the listener even then, because it may have to delay a deletion.
+		// If the volume has a PersistentVolume, its record can be cleared. The exception is an
+		// abandoned record that the first search finds. That record is passed to the listener,
+		// because it may have to delay the deletion of the volume.
 		inherited := other.state == leaseAbandoned && !s.discovery.done
-		if other.op != nil && !inherited && !s.discovery.saved[other.op.VolumeName].IsZero() {
-			s.reclaim(slot)
+		if other.op != nil && !inherited && !s.discovery.savedVolumes[other.op.VolumeName].IsZero() {
+			s.clearForeignRecord(slot)
 		}
 	}
 }
 
-// reclaim clears the record of another process, unless the record still delays a deletion. The
-// caller must hold mu.
-func (s *Store) reclaim(slot *slot) {
+// clearForeignRecord starts to clear the record of another process, unless the record still delays
+// a deletion. The caller must hold mu.
+func (s *Store) clearForeignRecord(slot *slot) {
 	if time.Now().Before(slot.foreign.op.Progress.EndsAt) {
 		return
 	}
-	slot.subjects = []subject{subjectOf(slot.foreign.op)}
+	slot.possibleRecords = []recordSummary{summaryOf(slot.foreign.op)}
 	slot.foreign = nil
 	s.schedule(slot)
 }
@@ -235,8 +242,8 @@ func (s *Store) reclaim(slot *slot) {
 // The caller must hold mu.
 func (s *Store) adoptFor(claim types.UID, states ...leaseState) {
 	if slot := s.slots.find(func(slot *slot) bool {
-		f := slot.foreign
-		return f != nil && f.op != nil && f.op.Claim.UID == claim && slices.Contains(states, f.state)
+		other := slot.foreign
+		return other != nil && other.op != nil && other.op.Claim.UID == claim && slices.Contains(states, other.state)
 	}); slot != nil {
 		s.adopt(slot)
 	}
@@ -246,7 +253,7 @@ func (s *Store) adoptFor(claim types.UID, states ...leaseState) {
 // already working on an operation for the claim, the record waits until that operation ends. The
 // caller must hold mu.
 func (s *Store) adopt(slot *slot) {
-	op := s.cfg.takeOver(*slot.foreign.op, slot.lease, time.Now())
+	op := s.cfg.withTakeover(*slot.foreign.op, slot.lease, time.Now())
 	if e := s.entries[op.Claim.UID]; e != nil && (e.state != Waiting || e.slot != nil) {
 		return
 	}
@@ -256,11 +263,12 @@ func (s *Store) adopt(slot *slot) {
 	e.state = Recovered
 	e.slot = slot
 	e.content = content{operation: text, status: statusOf(&op)}
+	// stored lacks the status, so the Lease is written again, which makes this process its holder.
 	e.stored = content{operation: text}
 
 	slot.entry = e
 	slot.foreign = nil
-	slot.subjects = []subject{e.subject}
+	slot.possibleRecords = []recordSummary{e.recordSummary}
 
 	s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Recovered(op) })
 	s.schedule(slot)

@@ -27,8 +27,8 @@ func (s *Store) lastEncoding(claim types.UID) *encoding {
 
 // update returns the encoding of op, which is e itself if nothing has changed. e may be nil.
 func (e *encoding) update(op Operation) (*encoding, error) {
-	op.Progress = provisioning.Progress{} // It isn't part of the text.
-	// Requests are never modified, so one that is repeated needs no deep comparison.
+	op.Progress = provisioning.Progress{} // The progress isn't part of the JSON text.
+	// A request is never modified, so comparing the pointers saves a deep comparison of the requests.
 	if e != nil && e.op.Request == op.Request && reflect.DeepEqual(&e.op, &op) {
 		return e, nil
 	}

@@ -56,11 +56,12 @@ func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
 // Held reports whether a process holds the Lease and still renews it.
 func (r Record) Held(now time.Time) bool {
 	renewed := r.Lease.Spec.RenewTime
-	return holderOf(r.Lease) != "" && renewed != nil && now.Sub(renewed.Time) <= r.RenewedWithin()+renewalGrace+clockMargin
+	return holderOf(r.Lease) != "" && renewed != nil &&
+		now.Sub(renewed.Time) <= r.RenewedWithin()+renewalGrace+clockMargin
 }
 
 // RenewedWithin returns the longest time until the holder writes the Lease again. That is 30 seconds,
-// or up to 400 for a holder with many operations.
+// or up to 400 seconds for a holder with many operations.
 func (r Record) RenewedWithin() time.Duration {
 	declared := time.Duration(ptr.Deref(r.Lease.Spec.LeaseDurationSeconds, 0)) * time.Second
 	return max(renewEvery, declared-renewalGrace)
@@ -82,9 +83,9 @@ func List(ctx context.Context, cfg Config) ([]Record, error) {
 // List returns the Leases that contain an operation, sorted by the number in their names. It uses
 // only the fields Leases, LeaseName, Driver and Node of cfg.
 func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
-	n := cfg.names()
-	decode := func(lease *coordinationv1.Lease) (Operation, error) { return n.decodeWith(r, lease) }
-	leases, _, err := findLeases(ctx, cfg.Leases, n)
+	naming := cfg.names()
+	decode := func(lease *coordinationv1.Lease) (Operation, error) { return naming.decodeWith(r, lease) }
+	leases, _, err := findLeases(ctx, cfg.Leases, naming)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +93,7 @@ func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {
 	var records []Record
 	for _, number := range slices.Sorted(maps.Keys(leases)) {
 		lease := leases[number]
-		if lease.Annotations[wellknown.AnnOperation] == "" || !n.owns(lease) {
+		if lease.Annotations[wellknown.AnnOperation] == "" || !naming.owns(lease) {
 			continue
 		}
 		records = append(records, newRecord(lease, decode))
@@ -134,6 +135,7 @@ func (r Reader) ListByLabel(
 func newRecord(lease *coordinationv1.Lease, decode func(*coordinationv1.Lease) (Operation, error)) Record {
 	record := Record{Lease: lease, Forgotten: lease.Annotations[wellknown.AnnForgetOperation] == "true"}
 	op, err := decode(lease)
+	// The record gets either the error or the operation.
 	if record.Err = err; err == nil {
 		record.Operation = &op
 		record.RequestOmitted = op.Request == nil
@@ -148,12 +150,12 @@ func (r Reader) decodeAny(lease *coordinationv1.Lease) (Operation, error) {
 	if err != nil {
 		return Operation{}, err
 	}
-	n := names{driver: op.Driver, node: op.Node}
-	if !n.owns(lease) {
+	naming := names{driver: op.Driver, node: op.Node}
+	if !naming.owns(lease) {
 		return Operation{}, fmt.Errorf("the operation belongs to driver %q and node %q, but the Lease does not",
 			op.Driver, op.Node)
 	}
-	return n.decodeWith(r, lease)
+	return naming.decodeWith(r, lease)
 }
 
 const (
@@ -168,12 +170,13 @@ const (
 // findLeases returns the operation Leases by the number in their names. Without permission to list
 // Leases, it reads them by name.
 func findLeases(
-	ctx context.Context, client coordinationclient.LeaseInterface, n names,
+	ctx context.Context, client coordinationclient.LeaseInterface, naming names,
 ) (_ map[int]*coordinationv1.Lease, byName bool, _ error) {
-	leases, err := listLeases(ctx, client, n.selector())
+	leases, err := listLeases(ctx, client, naming.selector())
 	if apierrors.IsForbidden(err) {
 		klog.FromContext(ctx).V(2).Info("Cannot list the Leases of operations, reading them by name", "err", err.Error())
-		if found, err := getLeases(ctx, client, n); !apierrors.IsForbidden(err) {
+		// If reading by name is forbidden too, the error from listing is returned below.
+		if found, err := getLeases(ctx, client, naming); !apierrors.IsForbidden(err) {
 			return found, true, err
 		}
 	}
@@ -183,7 +186,7 @@ func findLeases(
 
 	found := map[int]*coordinationv1.Lease{}
 	for i := range leases {
-		if number, ok := n.slotNumber(leases[i].Name); ok {
+		if number, ok := naming.leaseNumber(leases[i].Name); ok {
 			found[number] = &leases[i]
 		}
 	}
@@ -213,45 +216,45 @@ func listLeases(
 // getLeases reads the operation Leases by name, in the order of their numbers. It continues until
 // maxMissing consecutive Leases are missing, because a deleted Lease leaves a gap.
 func getLeases(
-	ctx context.Context, client coordinationclient.LeaseInterface, n names,
+	ctx context.Context, client coordinationclient.LeaseInterface, naming names,
 ) (map[int]*coordinationv1.Lease, error) {
 	found := map[int]*coordinationv1.Lease{}
-	count := 1 // The first request shows whether Leases may be read at all.
+	batchSize := 1 // The first request shows whether Leases may be read at all.
 
-	first := 0
-	last := -1
-	for first <= last+maxMissing {
-		leases, err := getSome(ctx, client, n, first, count)
+	next := 0
+	highestFound := -1
+	for next <= highestFound+maxMissing {
+		leases, err := getBatch(ctx, client, naming, next, batchSize)
 		if err != nil {
 			return nil, err
 		}
 		for i, lease := range leases {
 			if lease != nil {
-				found[first+i] = lease
-				last = first + i
+				found[next+i] = lease
+				highestFound = next + i
 			}
 		}
-		first += count
-		count = maxRequests
+		next += batchSize
+		batchSize = maxRequests
 	}
 	return found, nil
 }
 
-// getSome reads count Leases concurrently, starting with the number first. Missing ones are nil.
-func getSome(
-	ctx context.Context, client coordinationclient.LeaseInterface, n names, first, count int,
+// getBatch reads count Leases concurrently, starting with the number first. Missing ones are nil.
+func getBatch(
+	ctx context.Context, client coordinationclient.LeaseInterface, naming names, first, count int,
 ) ([]*coordinationv1.Lease, error) {
 	leases := make([]*coordinationv1.Lease, count)
-	// A failure cancels nothing, because client-go logs an error for each canceled request.
+	// A failure doesn't cancel the other requests, because client-go would log an error for each.
 	var group errgroup.Group
 	for i := range leases {
 		group.Go(func() error {
-			lease, err := client.Get(ctx, n.leaseName(first+i), metav1.GetOptions{})
+			lease, err := client.Get(ctx, naming.leaseName(first+i), metav1.GetOptions{})
 			switch {
 			case apierrors.IsNotFound(err):
 				return nil
 			case err != nil:
-				return fmt.Errorf("read Lease %s: %w", n.leaseName(first+i), err)
+				return fmt.Errorf("read Lease %s: %w", naming.leaseName(first+i), err)
 			}
 			leases[i] = lease
 			return nil

@@ -10,10 +10,10 @@ import (
 )
 
 // Register registers the metrics that show whether CreateVolume operations are recorded in Leases.
-func (s *Store) Register(to prometheus.Registerer) error {
+func (s *Store) Register(registerer prometheus.Registerer) error {
 	gauge := func(name, help string, value func() int) error {
 		opts := prometheus.GaugeOpts{Subsystem: "controller", Name: name, Help: help}
-		return to.Register(prometheus.NewGaugeFunc(opts, func() float64 {
+		return registerer.Register(prometheus.NewGaugeFunc(opts, func() float64 {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return float64(value())
@@ -21,10 +21,10 @@ func (s *Store) Register(to prometheus.Registerer) error {
 	}
 
 	return errors.Join(
-		to.Register(s.unprotected),
+		registerer.Register(s.unprotected),
 		gauge("operation_leases_enabled", "1 if operations are recorded in Leases, 0 if that is disabled or fails.",
 			func() int {
-				if s.cfg.ReadOnly || s.health() != nil {
+				if s.cfg.ReadOnly || s.recordingError() != nil {
 					return 0
 				}
 				return 1

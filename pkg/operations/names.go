@@ -20,8 +20,8 @@ func hashOf(name string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// names derives the names and labels of the numbered Leases in which operations are recorded. The
-// Store calls each of those Leases a slot.
+// names derives the names and labels of the numbered Leases in which CreateVolume operations are
+// recorded.
 type names struct {
 	// lease is the name of the leader election Lease.
 	lease string
@@ -31,7 +31,7 @@ type names struct {
 	node string
 }
 
-// prefix returns the name of a Lease without the slot's number. It converts to lowercase, because
+// prefix returns the name of a Lease without its number. It converts to lowercase, because
 // the API server requires that and a driver's name may contain uppercase letters.
 func (n names) prefix() string {
 	if n.node == "" {
@@ -40,11 +40,11 @@ func (n names) prefix() string {
 	return strings.ToLower(n.lease) + "-" + hashOf(n.node) + "-op-"
 }
 
-// leaseName returns the name of a slot's Lease.
+// leaseName returns the name of the Lease with the given number.
 func (n names) leaseName(number int) string { return n.prefix() + strconv.Itoa(number) }
 
-// slotNumber is the reverse of leaseName. It returns false for the name of any other Lease.
-func (n names) slotNumber(name string) (int, bool) {
+// leaseNumber is the reverse of leaseName. It returns false for the name of any other Lease.
+func (n names) leaseNumber(name string) (int, bool) {
 	digits, ok := strings.CutPrefix(name, n.prefix())
 	if !ok {
 		return 0, false

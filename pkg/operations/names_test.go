@@ -21,7 +21,7 @@ func TestNames(t *testing.T) {
 		"csi-example-com-op--1": -1, "csi-example-com-op-+1": -1, "csi-example-com": -1, node.leaseName(0): -1,
 		"csi-example-com-op-99999999999999999999": -1,
 	} {
-		number, ok := central.slotNumber(name)
+		number, ok := central.leaseNumber(name)
 		if !ok {
 			number = -1
 		}

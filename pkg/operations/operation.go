@@ -171,7 +171,7 @@ func (op Operation) Plan() *provisioning.Plan {
 	}
 
 	// A reference to another namespace was already checked when the operation began.
-	plan.Source, _ = source.Of(claim, true)
+	plan.Source, _ = source.Of(claim, true /* crossNamespace */)
 	return plan
 }
 

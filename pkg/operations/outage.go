@@ -16,8 +16,8 @@ const (
 	// recordWait is how long a CreateVolume call waits for its operation to be recorded in a Lease,
 	// if the API server gives no definite answer.
 	recordWait = 5 * time.Second
-	// maxWait is how long the deletion of a volume waits for its record to be cleared in that case.
-	// It also limits the search for existing Leases.
+	// maxWait is how long the deletion of a volume waits for its record to be cleared, if the API
+	// server gives no definite answer. It also limits the search for existing Leases.
 	maxWait = 30 * time.Second
 	// retryStart and retryMax bound the exponential backoff after failed requests.
 	retryStart = 250 * time.Millisecond
@@ -33,7 +33,8 @@ var (
 )
 
 // outage is a series of failed requests of one kind, such as creating Leases. All claims share it,
-// so that they don't each wait in turn. The zero value means that the last request succeeded.
+// so that each claim doesn't have to wait to find out that the requests fail. The zero value means
+// that the last request succeeded.
 type outage struct {
 	// err is the error of the latest request.
 	err error
@@ -41,6 +42,7 @@ type outage struct {
 	since time.Time
 	// last is when the latest failed request ended.
 	last time.Time
+
 	// failures counts the steps of the backoff, which ends at retryAt.
 	failures int
 	retryAt  time.Time
@@ -78,16 +80,16 @@ func (o *outage) cause(now time.Time) error {
 	return o.err
 }
 
-// deadline returns when a wait that began at start, and may last for longest, must end. The wait
-// counts from the start of the outage if that is earlier, and a refusal ends it immediately.
-func (o *outage) deadline(start, now time.Time, longest time.Duration) time.Time {
+// deadline returns when a caller that began to wait at start must give up. The wait lasts maxDuration,
+// counted from the start of the outage if that is earlier. A refusal ends the wait immediately.
+func (o *outage) deadline(start, now time.Time, maxDuration time.Duration) time.Time {
 	switch err := o.cause(now); {
 	case apierr.Refused(err):
 		return now
 	case err != nil && o.since.Before(start):
 		start = o.since
 	}
-	return start.Add(longest)
+	return start.Add(maxDuration)
 }
 
 // outlasts reports whether a wait of the given length would end immediately, because the outage has
@@ -96,8 +98,9 @@ func (o *outage) outlasts(wait time.Duration, now time.Time) bool {
 	return !now.Before(o.deadline(now, now, wait))
 }
 
-// failsOpen reports whether CreateVolume calls go ahead without waiting for these requests.
-func (o *outage) failsOpen(now time.Time) bool { return o.outlasts(recordWait, now) }
+// isPersistent reports whether the requests are refused, or have been failing for recordWait.
+// CreateVolume calls then go ahead without waiting for these requests.
+func (o *outage) isPersistent(now time.Time) bool { return o.outlasts(recordWait, now) }
 
 // lacksPermission reports whether RBAC denied a request for Leases. Only the message distinguishes
 // that from other causes of a 403. The Store continues without a Lease after any of them.

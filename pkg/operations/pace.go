@@ -12,7 +12,7 @@ const (
 	fewRequests  = 4
 	manyRequests = 64
 	// slowAnswer is the latency above which a request is assumed to have waited in a queue of the
-	// API server, with other requests behind it.
+	// API server, where it delayed other requests.
 	slowAnswer = 500 * time.Millisecond
 )
 
@@ -32,8 +32,9 @@ type pace struct {
 	// shrunkAt is when a slow response last halved the limit.
 	shrunkAt   time.Time
 	answeredAt time.Time
-	// waiting holds the slots (Leases) whose requests are waiting for their turn, oldest first.
-	waiting []*slot
+	// queue holds the slots whose requests the limit holds back, oldest first. A slot is the Store's
+	// state for one Lease.
+	queue []*slot
 
 	// lateAt is the time of the latest sign that a record takes longer than recordWait. It is reset
 	// to zero when records are on time again.
@@ -43,47 +44,54 @@ type pace struct {
 	probe *slot
 }
 
-// isLate reports whether records are late, so that claims proceed without waiting for them.
-func (p *pace) isLate(now time.Time) bool { return now.Sub(p.lateAt) <= outageExpiry }
+// recordsAreLate reports whether a record has recently taken too long to write. CreateVolume calls
+// then proceed without waiting for their records.
+func (p *pace) recordsAreLate(now time.Time) bool { return now.Sub(p.lateAt) <= outageExpiry }
 
-// missed notes that a claim has waited for its record in vain.
-func (p *pace) missed(now time.Time) {
+// markRecordsLate is called when a CreateVolume call has waited for its record in vain.
+func (p *pace) markRecordsLate(now time.Time) {
 	p.lateAt = now
 	p.limit = fewRequests
 }
 
-// hasRoom reports whether another request may start.
+// hasRoom reports whether another request may start. That is the case below the limit, and whenever
+// the limit doesn't apply.
 func (p *pace) hasRoom(now time.Time) bool {
-	return p.running < max(p.limit, fewRequests) || !p.alwaysLimited && !p.isLate(now)
+	return p.running < max(p.limit, fewRequests) ||
+		!p.alwaysLimited && !p.recordsAreLate(now)
 }
 
-func (p *pace) started(now time.Time) {
+func (p *pace) noteStart(now time.Time) {
 	if p.running == 0 && now.Sub(p.answeredAt) > recordWait {
 		p.limit = fewRequests // Old responses say nothing about the API server's current load.
 	}
 	p.running++
 }
 
-// answered counts a request as ended, and adapts the limit. A round of quick responses doubles the
-// limit if other requests are waiting, and a round of slow responses halves it.
-func (p *pace) answered(sent, now time.Time, err error) {
+// noteAnswer counts a request as ended, and adapts the limit to its latency.
+func (p *pace) noteAnswer(sentAt, now time.Time, err error) {
 	p.running--
 	p.answeredAt = now
-	switch slow := now.Sub(sent) > slowAnswer; {
-	case slow && !sent.Before(p.shrunkAt):
+
+	switch slow := now.Sub(sentAt) > slowAnswer; {
+	case slow && !sentAt.Before(p.shrunkAt):
+		// Requests that were sent before the limit was last halved don't halve it again.
 		p.limit = max(p.limit/2, fewRequests)
 		p.shrunkAt = now
-	case !slow && err == nil && len(p.waiting) > 0:
+	case !slow && err == nil && len(p.queue) > 0:
+		// Each quick success adds one, so a full round of them doubles the limit.
 		p.limit = min(p.limit+1, manyRequests)
 	}
 }
 
-// written notes a successful write, and updates whether records are late. Late records stay late
-// for as long as a caller is waiting for a queued request.
-func (p *pace) written(by *slot, sent, now time.Time) {
-	if now.Sub(sent) >= recordWait || p.isLate(now) && slices.ContainsFunc(p.waiting, isAwaited) {
+// noteWrite updates whether records are late, after a successful write of the slot's Lease.
+func (p *pace) noteWrite(slot *slot, sentAt, now time.Time) {
+	// Records are late if this write was too slow. If they were late already, they stay late for as
+	// long as a caller is waiting for a request in the queue.
+	if now.Sub(sentAt) >= recordWait ||
+		p.recordsAreLate(now) && slices.ContainsFunc(p.queue, isAwaited) {
 		p.lateAt = now
-		p.probe = by
+		p.probe = slot
 		return
 	}
 	p.lateAt = time.Time{}
@@ -93,19 +101,19 @@ func (p *pace) written(by *slot, sent, now time.Time) {
 func (p *pace) push(slot *slot) {
 	if !slot.queued {
 		slot.queued = true
-		p.waiting = append(p.waiting, slot)
+		p.queue = append(p.queue, slot)
 	}
 }
 
 // pop returns a slot whose request may start now, or nil if there is none. Slots that a caller is
 // waiting for go first.
 func (p *pace) pop(now time.Time) *slot {
-	if len(p.waiting) == 0 || !p.hasRoom(now) {
+	if len(p.queue) == 0 || !p.hasRoom(now) {
 		return nil
 	}
-	i := max(slices.IndexFunc(p.waiting, isAwaited), 0)
-	slot := p.waiting[i]
-	p.waiting = slices.Delete(p.waiting, i, i+1)
+	i := max(slices.IndexFunc(p.queue, isAwaited), 0)
+	slot := p.queue[i]
+	p.queue = slices.Delete(p.queue, i, i+1)
 	slot.queued = false
 	return slot
 }

@@ -8,7 +8,8 @@ import (
 )
 
 // A record, which is a Lease with a CreateVolume operation, is renewed to show that its holder is
-// alive. A process with many records slows the renewals down by letting the records take turns.
+// alive. A process with many records renews them one after another, and so renews each less often.
+// This file calls such renewals slowed.
 
 const (
 	// renewEvery is the time between two renewals of a record, unless they are slowed.
@@ -17,25 +18,27 @@ const (
 	renewalGrace = 30 * time.Second
 	// leaseDuration is leaseDurationSeconds of a Lease whose renewal isn't slowed.
 	leaseDuration = renewEvery + renewalGrace
-	// renewalSpacing is the time between the turns of two records. An outage of the storage system
+	// renewalSpacing is the time between the renewals of two records. An outage of the storage system
 	// can leave thousands of operations unfinished, and must not overload etcd as well.
 	renewalSpacing = 200 * time.Millisecond
 )
 
-// takeTurn reserves a turn for the next renewal of a record that is written now, and returns the
-// time until that turn. The Lease declares this time, so that other processes don't mistake a
-// waiting record for an expired one. The caller must hold mu.
-func (s *Store) takeTurn(e *entry, now time.Time) time.Duration {
-	// A finished record delays a deletion, and an administrator must be able to end that quickly.
+// planRenewal reserves a time for the next renewal of a record that is written now, and returns the
+// delay until then. The Lease's duration includes this delay, so that other processes don't mistake
+// the record for an expired one. The caller must hold mu.
+func (s *Store) planRenewal(e *entry, now time.Time) time.Duration {
+	// The record of a finished operation delays the deletion of its volume. Its renewal is never
+	// slowed, so that an administrator can end the delay quickly.
 	if isFinished := !e.content.status.EndsAt.IsZero(); isFinished {
 		return renewEvery
 	}
 
-	// Ended operations leave their turns unused, so wait at most one round of the remaining records.
+	// Plan this renewal after the one that was planned last. But operations that have ended leave
+	// their reserved times unused, so wait no longer than it takes to renew all remaining records.
 	round := time.Duration(min(len(s.entries), len(s.slots), maxLeases)) * renewalSpacing
-	untilTurn := s.lastTurn.Add(renewalSpacing).Sub(now)
+	untilTurn := s.lastRenewalAt.Add(renewalSpacing).Sub(now)
 	wait := max(renewEvery, min(untilTurn, round))
-	s.lastTurn = now.Add(wait)
+	s.lastRenewalAt = now.Add(wait)
 	return wait
 }
 
@@ -61,6 +64,6 @@ func (s *Store) Confirm(ctx context.Context, claim types.UID) {
 	s.unlock()
 
 	if needed {
-		s.await(ctx, e, false, func(error) {})
+		s.await(ctx, e, false /* isFirstCall */, func(error) {})
 	}
 }

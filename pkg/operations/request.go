@@ -25,78 +25,88 @@ type request struct {
 	verb  verb
 	slot  *slot
 	lease *coordinationv1.Lease
+
 	// entry is the operation that the request writes, or nil if it writes none.
 	entry *entry
-	// subject and content are those of entry when the request started.
-	subject subject
-	content content
+	// recordSummary and content are copied from entry when the request starts.
+	recordSummary recordSummary
+	content       content
 	// renewAfter is the time from this write to the next renewal.
 	renewAfter time.Duration
-	// confirms is set if the Lease is read to confirm that it still has this operation, and not
-	// because of a conflict.
+
+	// confirms is the operation that a read is meant to find in the Lease (see Store.Confirm). It is
+	// nil for all other requests, including a read after a conflict.
 	confirms *entry
-	// subjectsBefore identifies the records that the Lease may have contained before the request.
-	subjectsBefore []subject
+	// recordsBeforeRequest is the slot's possibleRecords from before this request.
+	recordsBeforeRequest []recordSummary
 	// acquired becomes the acquireTime of the Lease.
 	acquired time.Time
 	sentAt   time.Time
 }
 
-// start sends a request for the slot, or queues the slot if too many requests are running. The
-// caller must hold mu.
-func (s *Store) start(slot *slot, v verb) {
+// startRequest sends a request for the slot, or queues the slot if too many requests are running.
+// The caller must hold mu.
+func (s *Store) startRequest(slot *slot, v verb) {
 	now := time.Now()
-	if v.isPaced() {
+	if v.isThrottled() {
 		if !s.pace.hasRoom(now) {
 			s.pace.push(slot)
 			return
 		}
-		s.pace.started(now)
+		s.pace.noteStart(now)
 	}
 
-	r := request{verb: v, slot: slot, lease: slot.lease, subjectsBefore: slot.subjects, acquired: now, sentAt: now}
-	r.renewAfter = renewEvery
-	if v == getLease && !slot.stale {
-		r.confirms = slot.entry
+	req := request{
+		verb:                 v,
+		slot:                 slot,
+		lease:                slot.lease,
+		recordsBeforeRequest: slot.possibleRecords,
+		acquired:             now,
+		sentAt:               now,
 	}
-	if e := slot.wanted(now); e != nil && (v == createLease || v == updateLease) {
-		r.entry = e
-		r.renewAfter = s.takeTurn(e, now)
-		r.subject = e.subject
-		r.content = e.content
-		r.acquired = e.since
-		if !slices.Contains(slot.subjects, e.subject) {
-			slot.subjects = append(slot.subjects, e.subject)
+	req.renewAfter = renewEvery
+	if v == getLease && !slot.stale {
+		req.confirms = slot.entry
+	}
+	if e := slot.wantedEntry(now); e != nil && (v == createLease || v == updateLease) {
+		req.entry = e
+		req.renewAfter = s.planRenewal(e, now)
+		req.recordSummary = e.recordSummary
+		req.content = e.content
+		req.acquired = e.since
+		// From now on the Lease may contain this record, even if no response arrives.
+		if !slices.Contains(slot.possibleRecords, e.recordSummary) {
+			slot.possibleRecords = append(slot.possibleRecords, e.recordSummary)
 		}
 	}
 
 	slot.inFlight = true
-	s.send(r)
+	s.send(req)
 }
 
-// do sends the request and returns the resulting Lease, which is nil after a deletion.
-func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error) {
+// callAPI sends the request and returns the resulting Lease, which is nil after a deletion.
+func (s *Store) callAPI(ctx context.Context, req request) (*coordinationv1.Lease, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	name := s.cfg.names().leaseName(r.slot.number)
-	switch r.verb {
+	name := s.cfg.names().leaseName(req.slot.number)
+	switch req.verb {
 	case getLease:
 		return s.cfg.Leases.Get(ctx, name, metav1.GetOptions{})
 	case deleteLease:
-		unchanged := &metav1.Preconditions{UID: &r.lease.UID, ResourceVersion: &r.lease.ResourceVersion}
+		unchanged := &metav1.Preconditions{UID: &req.lease.UID, ResourceVersion: &req.lease.ResourceVersion}
 		return nil, s.cfg.Leases.Delete(ctx, name, metav1.DeleteOptions{Preconditions: unchanged})
 	case createLease, updateLease, noRequest:
 		// Writes are handled below.
 	}
 
-	lease := cmp.Or(r.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
-	if err := s.cfg.fill(lease, r.content, r.acquired, r.sentAt); err != nil {
+	lease := cmp.Or(req.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	if err := s.cfg.fill(lease, req.content, req.acquired, req.sentAt); err != nil {
 		return nil, err
 	}
-	lease.Spec.LeaseDurationSeconds = new(int32(math.Ceil((r.renewAfter + renewalGrace).Seconds())))
+	lease.Spec.LeaseDurationSeconds = new(int32(math.Ceil((req.renewAfter + renewalGrace).Seconds())))
 
-	if r.verb == createLease {
+	if req.verb == createLease {
 		return s.cfg.Leases.Create(ctx, lease, metav1.CreateOptions{})
 	}
 	// One empty entry clears the managed fields, which the API server would compute for each write:
@@ -105,142 +115,147 @@ func (s *Store) do(ctx context.Context, r request) (*coordinationv1.Lease, error
 	return s.cfg.Leases.Update(ctx, lease, metav1.UpdateOptions{})
 }
 
-// handle updates the slot from the result of its request, wakes the callers that are waiting for
-// it, and schedules the next request.
-func (s *Store) handle(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
+// handleResponse updates the slot from the result of its request, wakes the callers that are
+// waiting for that result, and schedules the next request.
+func (s *Store) handleResponse(logger klog.Logger, req request, lease *coordinationv1.Lease, err error) {
 	s.mu.Lock()
 	defer s.unlock()
 
-	slot := r.slot
+	slot := req.slot
 	slot.inFlight = false
 	slot.answeredAt = time.Now()
-	if r.verb.isPaced() {
-		s.pace.answered(r.sentAt, slot.answeredAt, err)
+	if req.verb.isThrottled() {
+		s.pace.noteAnswer(req.sentAt, slot.answeredAt, err)
 	}
-	for _, about := range slot.subjects {
-		s.wakeDeletion(about.claim)
+	for _, record := range slot.possibleRecords {
+		s.wakeDeletion(record.claim)
 	}
 
 	switch {
-	case r.verb == deleteLease && err == nil, r.verb != createLease && apierrors.IsNotFound(err):
+	case req.verb == deleteLease && err == nil, req.verb != createLease && apierrors.IsNotFound(err):
+		// This request or somebody else has deleted the Lease. For a create, NotFound is a failure.
 		s.handleGone(slot)
-	case r.confirms != nil:
-		s.handleConfirmation(logger, r, lease, err)
-	case err == nil && r.verb == getLease:
+	case req.confirms != nil:
+		s.handleConfirmation(logger, req, lease, err)
+	case err == nil && req.verb == getLease:
 		s.handleRead(logger, slot, lease)
 	case err == nil:
-		s.handleWritten(r, lease)
-	case r.verb == deleteLease && !apierrors.IsConflict(err):
-		logger.V(2).Info("Cannot delete a free Lease, keeping it", "lease", klog.KObj(r.lease), "err", err)
+		s.handleWritten(req, lease)
+	case req.verb == deleteLease && !apierrors.IsConflict(err):
+		logger.V(2).Info("Cannot delete a free Lease, keeping it", "lease", klog.KObj(req.lease), "err", err)
 		s.deleteFailedAt = slot.answeredAt
 	default:
-		s.handleFailure(r, withRule(err, string(r.verb)))
+		s.handleFailure(req, withRule(err, string(req.verb)))
 	}
 
 	if slot.entry != nil {
 		signal(slot.entry.changed)
 	}
 	signal(s.answered)
-	s.logHealth(logger)
-	s.startWaiting()
+	s.logRecordingState(logger)
+	s.startQueued()
 	s.schedule(slot)
 }
 
-func (s *Store) handleWritten(r request, lease *coordinationv1.Lease) {
-	slot := r.slot
+// handleWritten handles a successful create or update. Like the other handlers below, it is called
+// with mu held.
+func (s *Store) handleWritten(req request, lease *coordinationv1.Lease) {
+	slot := req.slot
 	slot.lease = lease
 	slot.failure = outage{}
-	s.pace.written(slot, r.sentAt, slot.answeredAt)
-	if r.verb == createLease {
-		s.creates = outage{}
+	s.pace.noteWrite(slot, req.sentAt, slot.answeredAt)
+	if req.verb == createLease {
+		s.createOutage = outage{}
 	} else {
-		s.writes = outage{}
+		s.writeOutage = outage{}
 	}
 
-	slot.subjects = nil
+	slot.possibleRecords = nil
 	slot.awaited = false
-	if slot.finished != r.entry && !time.Now().Before(slot.holdUntil()) {
+	if slot.finished != req.entry && !time.Now().Before(slot.holdUntil()) {
+		// The delay for the finished operation is over, and this write has removed its record.
 		slot.finished = nil
 	}
-	if r.entry == nil {
-		return
+	if req.entry == nil {
+		return // The write has cleared the Lease.
 	}
 
-	slot.subjects = []subject{r.subject}
+	slot.possibleRecords = []recordSummary{req.recordSummary}
 	// The first record in a new Lease lacks the Lease's UID. If our clock differs from the API
-	// server's, a later process would mistake it for a copy from a backup. In that case, it counts
-	// as stored only after the next write has added the UID.
-	if r.verb != createLease || isAsCreated(lease) {
-		r.entry.stored = r.content
-		r.entry.storedAt = r.sentAt
-		r.entry.renewAfter = r.renewAfter
-		r.entry.confirmedAt = r.sentAt
+	// server's, a later process would mistake that record for a copy from a backup. In that case,
+	// the record counts as stored only after the next write has added the UID.
+	if req.verb != createLease || isAsCreated(lease) {
+		req.entry.stored = req.content
+		req.entry.storedAt = req.sentAt
+		req.entry.renewAfter = req.renewAfter
+		req.entry.confirmedAt = req.sentAt
 	}
 }
 
-// handleConfirmation handles the result of a read that stands in for a slowed renewal.
-func (s *Store) handleConfirmation(logger klog.Logger, r request, lease *coordinationv1.Lease, err error) {
-	e := r.confirms
+// handleConfirmation handles a read that checks whether the Lease still has its operation. A renewal
+// normally checks that, but a process with many records renews each of them rarely.
+func (s *Store) handleConfirmation(logger klog.Logger, req request, lease *coordinationv1.Lease, err error) {
+	e := req.confirms
 	if err != nil {
-		// Renew the record instead. A renewal reveals the same changes, and only a failed write
-		// shows that operations can't be recorded.
+		// Resetting storedAt forces a renewal. A renewal reveals the same changes as the read, and
+		// only a failed write shows that operations can't be recorded.
 		e.storedAt = time.Time{}
 		return
 	}
 
-	e.confirmedAt = r.sentAt
-	if r.slot.entry == e && e.stored == e.content {
-		r.slot.awaited = false
+	e.confirmedAt = req.sentAt
+	if req.slot.entry == e && e.stored == e.content {
+		req.slot.awaited = false // No write is pending, so the caller was waiting only for this read.
 	}
-	s.handleRead(logger, r.slot, lease)
+	s.handleRead(logger, req.slot, lease)
 }
 
-// handleFailure sets the backoff after a failed request. The slot keeps the subject of the record
-// that the request tried to write, unless the request was refused. After a timeout or a 5xx
-// response, the record may be in the Lease, so Retain and VolumeEnded must wait for it.
-func (s *Store) handleFailure(r request, err error) {
-	slot := r.slot
+// handleFailure sets the backoff after a failed request.
+func (s *Store) handleFailure(req request, err error) {
+	slot := req.slot
 	now := time.Now()
 	conflict := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
 	slot.stale = slot.stale || conflict
-	slot.failure.fail(err, r.sentAt, now)
+	slot.failure.fail(err, req.sentAt, now)
 	if conflict && slot.failure.failures == 1 {
 		// A first conflict usually means that somebody else wrote the Lease, so read it at once.
 		slot.failure.retryAt = now
 		return
 	}
 
-	// A caller that is still waiting sets this again.
+	// A caller that is still waiting sets awaited again.
 	slot.awaited = false
-	shared := &s.writes
+	sharedOutage := &s.writeOutage
 	if slot.lease == nil {
-		shared = &s.creates
+		sharedOutage = &s.createOutage
 	}
-	shared.fail(err, r.sentAt, now)
-	slot.failure.retryAt = later(slot.failure.retryAt, shared.retryAt)
+	sharedOutage.fail(err, req.sentAt, now)
+	slot.failure.retryAt = later(slot.failure.retryAt, sharedOutage.retryAt)
 
 	if apierr.Refused(err) {
-		slot.subjects = r.subjectsBefore
-		// An earlier create may have succeeded without a response. Admission can refuse this one
+		// Only a refusal proves that the record wasn't written. After a timeout or a 5xx response,
+		// the record stays in possibleRecords, so that Retain and VolumeEnded wait for it.
+		slot.possibleRecords = req.recordsBeforeRequest
+		// An earlier create may have succeeded without a response. Admission can refuse this create
 		// before the API server would report AlreadyExists, so the Lease has to be read.
-		slot.stale = slot.stale || slot.lease == nil && len(slot.subjects) > 0
+		slot.stale = slot.stale || slot.lease == nil && len(slot.possibleRecords) > 0
 	}
-	if slot.lease == nil && shared.failsOpen(now) {
+	if slot.lease == nil && sharedOutage.isPersistent(now) {
 		s.giveUpCreating(slot)
 	}
 	if apierr.OverQuota(err) {
 		s.quotaExceededAt = now
-		s.scheduleAll()
+		s.scheduleAll() // Free Leases are now deleted early.
 	}
 }
 
-// giveUpCreating detaches the operation from a slot whose Lease can't be created, so that it can
-// look for a free Lease. One slot keeps trying, to notice the end of the outage. So does every slot
-// whose record may have been written.
+// giveUpCreating detaches the operation from a slot whose Lease can't be created, so that the
+// operation can look for a free Lease. The slot is dropped, with two exceptions. One slot must keep
+// trying, to notice the end of the outage. And a slot stays if its record may have been written.
 func (s *Store) giveUpCreating(failed *slot) {
 	detach(failed)
 	keepsTrying := func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }
-	if len(failed.subjects) == 0 && s.slots.find(keepsTrying) != nil {
+	if len(failed.possibleRecords) == 0 && s.slots.find(keepsTrying) != nil {
 		delete(s.slots, failed.number)
 	}
 }
@@ -248,15 +263,16 @@ func (s *Store) giveUpCreating(failed *slot) {
 // handleGone handles a Lease that no longer exists. Deleting a Lease is one way for an
 // administrator to end its operation.
 func (s *Store) handleGone(slot *slot) {
-	s.stop(slot, Forgotten)
+	s.stopOperation(slot, Forgotten)
 	slot.lease = nil
 	slot.stale = false
-	slot.subjects = nil
+	slot.possibleRecords = nil
 
 	switch {
 	case slot.entry != nil:
 		// The slot's operation hasn't been written yet, so the Lease is recreated for it.
-	case slot.failure.err != nil && s.creates.failsOpen(slot.answeredAt):
+	case slot.failure.err != nil && s.createOutage.isPersistent(slot.answeredAt):
+		// This slot may be needed to notice when Leases can be created again.
 		s.giveUpCreating(slot)
 	default:
 		delete(s.slots, slot.number)
@@ -269,27 +285,29 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 	if s.cfg.isUntaken(slot.lease, lease) {
 		slot.lease = lease
 		if lease.Annotations[wellknown.AnnForgetOperation] == "true" {
-			s.stop(slot, Forgotten)
+			s.stopOperation(slot, Forgotten)
 		}
 		return
 	}
 
-	// Another process has taken the Lease.
-	s.stop(slot, Lost)
+	// Another process has taken the Lease. If this process had written its operation to the Lease,
+	// that operation is lost. An operation that it hadn't written yet only has to leave the slot.
+	s.stopOperation(slot, Lost)
 	unwritten := slot.entry
 	detach(slot)
 	s.observe(logger, slot, lease)
 	if other := slot.foreign; other != nil && other.op != nil {
-		other.state = leaseHeld // Its holder has just written it, and may be the next leader.
+		// The other process has just written the Lease, so it is alive, and may be the next leader.
+		other.state = leaseHeld
 		if unwritten != nil && unwritten.state == Waiting && unwritten.claim == other.op.Claim.UID {
-			unwritten.state = Lost
+			unwritten.state = Lost // The other process was the first to record this same claim.
 		}
 	}
 }
 
-// stop handles a record that somebody else has removed or taken over. If the slot's operation was
-// already in the Lease, it gets the given state and leaves the slot. The caller must hold mu.
-func (s *Store) stop(slot *slot, state State) {
+// stopOperation handles a record that somebody else has removed or taken over. If the slot's
+// operation was already in the Lease, the operation gets the given state and leaves the slot.
+func (s *Store) stopOperation(slot *slot, state State) {
 	slot.finished = nil
 	if e := slot.entry; e != nil && e.isInLease() {
 		e.state = state

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// backgroundQPS limits the requests that nobody waits for, such as renewals, so that they don't
-	// delay the records of new operations. It is enough to renew maxLeases.
+	// backgroundQPS limits the requests that aren't urgent, such as renewals, so that they don't
+	// delay the records of new operations. It is enough to renew maxLeases Leases.
 	backgroundQPS = 100
-	// deleteAtStop limits how long a shutdown, and therefore the next leader, waits for the
-	// deletion of free Leases.
-	deleteAtStop = time.Second
+	// shutdownDeleteTimeout limits how long a shutdown, and therefore the next leader, waits for the
+	// deletion of free Leases, which are those that hold no operation.
+	shutdownDeleteTimeout = time.Second
 )
 
 // Run takes over the CreateVolume operations of earlier processes, and writes the Leases that
@@ -26,22 +26,23 @@ const (
 func (s *Store) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	s.setSender(func(r request) {
+
+	s.setSender(func(req request) {
 		running.Go(func() {
 			var lease *coordinationv1.Lease
 			err := loop.Guard(ctx, "operations", func() (err error) {
-				lease, err = s.do(ctx, r)
+				lease, err = s.callAPI(ctx, req)
 				return err
 			})
-			s.handle(klog.FromContext(ctx), r, lease, err)
+			s.handleResponse(klog.FromContext(ctx), req, lease, err)
 		})
 	})
 	running.Go(func() { s.sendInBackground(ctx) })
-	loop.Restart(ctx, "operations", s.discover)
+	loop.Restart(ctx, "operations", s.discover) // This blocks until ctx ends.
 
 	s.setSender(nil)
-	close(s.stopped)
-	s.background.ShutDown()
+	close(s.runEnded)
+	s.backgroundQueue.ShutDown()
 }
 
 func (s *Store) setSender(send func(request)) {
@@ -53,84 +54,92 @@ func (s *Store) setSender(send func(request)) {
 func (s *Store) sendInBackground(ctx context.Context) {
 	limiter := flowcontrol.NewTokenBucketRateLimiter(backgroundQPS, backgroundQPS)
 	for limiter.Wait(ctx) == nil {
-		slot, shutdown := s.background.Get()
+		slot, shutdown := s.backgroundQueue.Get()
 		if shutdown {
 			return
 		}
+
 		s.mu.Lock()
-		if v := s.due(slot); v != noRequest {
-			s.start(slot, v)
+		if next := s.requestOrSetTimer(slot); next != noRequest {
+			s.startRequest(slot, next)
 		}
 		s.unlock()
-		s.background.Done(slot)
+		s.backgroundQueue.Done(slot)
 	}
 }
 
 // schedule arranges the next request of a slot, which is the Store's state for one Lease. It must
 // be called after each change of a slot. The caller must hold mu.
 func (s *Store) schedule(slot *slot) {
-	if slot.isNeedless() && s.slots[slot.number] == slot {
+	if slot.canBeDropped() && s.slots[slot.number] == slot {
 		delete(s.slots, slot.number)
 	}
-	switch v := s.due(slot); {
-	case v == noRequest:
+	switch next := s.requestOrSetTimer(slot); {
+	case next == noRequest:
 		// If a request is needed later, the slot's timer calls schedule again.
 	case !slot.awaited:
-		s.background.Add(slot)
+		s.backgroundQueue.Add(slot)
 	default:
-		s.start(slot, v)
+		s.startRequest(slot, next)
 	}
 }
 
-// startWaiting starts the queued requests that may run and are still needed. The caller must hold mu.
-func (s *Store) startWaiting() {
+// startQueued starts the requests that the limit on concurrent requests has held back, as far as
+// the limit now allows and they are still needed. The caller must hold mu.
+func (s *Store) startQueued() {
 	for slot := s.pace.pop(time.Now()); slot != nil; slot = s.pace.pop(time.Now()) {
-		if v := s.due(slot); v != noRequest {
-			s.start(slot, v)
+		if next := s.requestOrSetTimer(slot); next != noRequest {
+			s.startRequest(slot, next)
 		}
 	}
 }
 
+// scheduleAll schedules every slot. The caller must hold mu.
 func (s *Store) scheduleAll() {
 	for _, slot := range s.slots {
 		s.schedule(slot)
 	}
 }
 
-// hurry is like schedule, but bypasses the background queue because a caller is waiting for the
-// slot's next request. The caller must hold mu.
-func (s *Store) hurry(slot *slot) {
+// scheduleUrgently is like schedule, but bypasses the background queue because a caller is waiting
+// for the slot's next request. The caller must hold mu.
+func (s *Store) scheduleUrgently(slot *slot) {
 	slot.awaited = true
 	s.schedule(slot)
 }
 
-// due returns the request that the slot needs now, or noRequest. If the slot needs a request later,
-// due sets its timer. The caller must hold mu.
-func (s *Store) due(slot *slot) verb {
+// requestOrSetTimer returns the request that the slot needs now, or noRequest. If the slot needs a
+// request later, it sets the slot's timer for that time. The caller must hold mu.
+func (s *Store) requestOrSetTimer(slot *slot) verb {
 	now := time.Now()
 	keepFree := deleteAfter
-	if s.stopping || now.Sub(s.quotaExceededAt) < deleteAfter {
-		keepFree = 0 // Other programs in the namespace need Leases too.
+	if s.shuttingDown || now.Sub(s.quotaExceededAt) < deleteAfter {
+		// Delete free Leases at once. This process has no more use for them, or a quota is exhausted
+		// and other programs in the namespace need Leases too.
+		keepFree = 0
 	}
 
-	next, at := slot.next(keepFree, now)
+	next, sendAt := slot.nextRequest(keepFree, now)
 	switch {
-	case next != deleteLease, s.stopping:
-		// Only deletions are replaced or postponed, and not during a shutdown.
-	case slot == s.pace.probe && s.pace.isLate(now):
-		// Rewrite this free Lease instead, to find out whether writes are quick again.
+	case next != deleteLease, s.shuttingDown:
+		// The other cases replace or postpone a deletion, which a shutdown has no time for.
+	case slot == s.pace.probe && s.pace.recordsAreLate(now):
+		// Writes have been too slow. Rewrite this free Lease instead of deleting it, to find out
+		// whether they are quick again.
 		next = updateLease
-		at = slot.answeredAt.Add(retryMax)
+		sendAt = slot.answeredAt.Add(retryMax)
 	default:
-		at = later(at, s.deleteFailedAt.Add(deleteAfter))
+		// After one deletion has failed, all deletions pause.
+		sendAt = later(sendAt, s.deleteFailedAt.Add(deleteAfter))
 	}
 
-	switch wait := time.Until(at); {
+	switch wait := time.Until(sendAt); {
 	case next == noRequest, s.send == nil, s.slots[slot.number] != slot:
 		// There is nothing to send, Run isn't running, or the slot has been dropped.
 	case next == deleteLease && s.discovery.byName:
-		// Keep the Lease, because a search by name ends at a large gap in the numbers.
-	case next == deleteLease && s.stopping && !slot.awaited:
+		// Without permission to list Leases, a search reads them one number after another, and ends
+		// at a large gap. Keep the Lease, so that no such gap arises.
+	case next == deleteLease && s.shuttingDown && !slot.awaited:
 		// A shutdown makes only one attempt to delete each Lease.
 	case wait <= 0:
 		return next
@@ -147,8 +156,8 @@ func (s *Store) due(slot *slot) verb {
 }
 
 // Release gives up the Leases of the unfinished operations. Call it when no CreateVolume call is
-// running anymore. The next process then adopts them immediately, and knows that the shutdown
-// didn't interrupt a call. Use Flush to wait for the writes.
+// running anymore. The next process then adopts the operations immediately, and knows that the
+// shutdown didn't interrupt a call. Use Flush to wait for the writes.
 func (s *Store) Release() {
 	s.mu.Lock()
 	defer s.unlock()
@@ -169,14 +178,14 @@ func (s *Store) Release() {
 // writes that are refused. If Release has been called, it then deletes the free Leases. Run must be
 // running, and Flush must not be called more than once.
 func (s *Store) Flush(ctx context.Context) {
-	if !s.awaitAnswers(ctx, s.flushed) {
+	if !s.awaitAnswers(ctx, s.advanceFlush) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, deleteAtStop)
+	ctx, cancel := context.WithTimeout(ctx, shutdownDeleteTimeout)
 	defer cancel()
-	if s.deleteFree() {
-		s.awaitAnswers(ctx, s.deleted)
+	if s.startDeletingFreeLeases() {
+		s.awaitAnswers(ctx, s.deletionsEnded)
 	}
 }
 
@@ -192,62 +201,63 @@ func (s *Store) awaitAnswers(ctx context.Context, done func() bool) bool {
 	return true
 }
 
-// deleteFree starts to delete the free Leases if Release has been called, and reports whether it
-// has. Preconditions protect a Lease that another process has begun to use. A process that is about
-// to use a deleted Lease recreates it.
-func (s *Store) deleteFree() bool {
+// startDeletingFreeLeases starts the deletions of a shutdown. It does nothing and returns false
+// unless Release has been called. Preconditions protect a Lease that another process has begun to
+// use. A process that is about to use a deleted Lease recreates it.
+func (s *Store) startDeletingFreeLeases() bool {
 	s.mu.Lock()
 	defer s.unlock()
-	s.stopping = s.released
+
+	s.shuttingDown = s.released
 	for _, slot := range s.slots {
-		if s.stopping && slot.foreign == nil && slot.isFree() {
-			s.hurry(slot)
-			slot.awaited = false
+		if s.shuttingDown && slot.foreign == nil && slot.isFree() {
+			s.scheduleUrgently(slot)
+			slot.awaited = false // This prevents a second attempt.
 		}
 	}
-	return s.stopping
+	return s.shuttingDown
 }
 
-// deleted reports whether all requests for free Leases have ended.
-func (s *Store) deleted() bool {
+// deletionsEnded reports whether all requests for free Leases have ended.
+func (s *Store) deletionsEnded() bool {
 	s.mu.Lock()
 	defer s.unlock()
 	return s.slots.find(func(slot *slot) bool { return slot.inFlight && slot.isFree() }) == nil
 }
 
-// flushed reports whether Flush has no more writes to wait for. It also hurries the clearing of
-// records whose operations have ended.
-func (s *Store) flushed() bool {
+// advanceFlush starts to clear the records of ended operations, and reports whether Flush has no
+// more writes to wait for.
+func (s *Store) advanceFlush() bool {
 	s.mu.Lock()
 	defer s.unlock()
 
 	now := time.Now()
 	flushed := true
 	for _, slot := range s.slots {
-		switch e := slot.wanted(now); {
-		case s.obstacleOf(slot).failsOpen(now):
+		switch e := slot.wantedEntry(now); {
+		case s.outageOf(slot).isPersistent(now):
 			// The writes are refused or have been failing for too long, so don't wait for them.
 		case e != nil:
 			flushed = flushed && e.stored == e.content
-		case len(slot.subjects) > 0:
-			s.hurry(slot)
+		case len(slot.possibleRecords) > 0:
+			s.scheduleUrgently(slot)
 			flushed = false
 		}
 	}
 	return flushed
 }
 
-// health returns why new operations aren't recorded, or nil if they are. The caller must hold mu.
-func (s *Store) health() error {
+// recordingError returns why new operations aren't recorded, or nil. The caller must hold mu.
+func (s *Store) recordingError() error {
 	now := time.Now()
 	switch {
-	case !s.discovery.done && s.discovery.failure.failsOpen(now):
+	case !s.discovery.done && s.discovery.failure.isPersistent(now):
 		return s.discovery.failure.err
-	case s.writes.failsOpen(now):
-		return s.writes.err
-	case s.creates.failsOpen(now):
-		return s.creates.err
-	case s.pace.isLate(now):
+	case s.writeOutage.isPersistent(now):
+		return s.writeOutage.err
+	case s.createOutage.isPersistent(now):
+		return s.createOutage.err
+	case s.pace.recordsAreLate(now):
 		return errNoAnswer
 	case len(s.slots) >= maxLeases && len(s.entries) >= maxLeases:
 		return errLimit
@@ -255,9 +265,9 @@ func (s *Store) health() error {
 	return nil
 }
 
-// logHealth logs when recording starts to fail, and when it recovers. The caller must hold mu.
-func (s *Store) logHealth(logger klog.Logger) {
-	err := s.health()
+// logRecordingState logs when recording starts to fail, and when it recovers. The caller must hold mu.
+func (s *Store) logRecordingState(logger klog.Logger) {
+	err := s.recordingError()
 	switch {
 	case s.cfg.ReadOnly:
 		// Recording is disabled on purpose.

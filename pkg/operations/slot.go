@@ -33,31 +33,31 @@ const (
 	deleteLease verb = "delete"
 )
 
-// isPaced reports whether such requests count toward the limit on concurrent requests, because the
-// API server may queue them together with those of leader elections.
-func (v verb) isPaced() bool { return v != deleteLease }
+// isThrottled reports whether a request with this verb counts toward the limit on concurrent
+// requests. Those are the requests that the API server may queue together with leader elections.
+func (v verb) isThrottled() bool { return v != deleteLease }
 
-// subject identifies the claim and the volume that a record is about.
-type subject struct {
+// recordSummary identifies the claim and the volume that a record is about.
+type recordSummary struct {
 	claim  types.UID
 	volume string
-	// retains reports whether a replay of the record would save the PersistentVolume with the
-	// reclaim policy Retain, so that it couldn't delete data.
+	// retains reports whether the record has the reclaim policy Retain. If a later process repeats
+	// the recorded request, the resulting PersistentVolume then can't cause data to be deleted.
 	retains bool
 }
 
-func subjectOf(op *Operation) subject {
+func summaryOf(op *Operation) recordSummary {
 	policy := op.PersistentVolume.ReclaimPolicy
 	retains := policy != nil && *policy == corev1.PersistentVolumeReclaimRetain
-	return subject{claim: op.Claim.UID, volume: op.VolumeName, retains: retains}
+	return recordSummary{claim: op.Claim.UID, volume: op.VolumeName, retains: retains}
 }
 
 // slot is the Store's state for one Lease: what the Lease should contain, and what is known about
 // it. A Lease holds the record of one CreateVolume operation at a time, and is then reused. A slot
 // sends no requests itself, and Store.mu guards it.
 //
-// Each write carries the resource version that was read last, so a write without a response can
-// simply be repeated. If the first attempt succeeded, the second conflicts, and the Lease is read.
+// Each write carries the last known resource version, so a write that got no response can simply be
+// repeated. If the first attempt succeeded, the second conflicts, and the Lease is read again.
 type slot struct {
 	// number is the suffix of the Lease's name.
 	number int
@@ -70,23 +70,24 @@ type slot struct {
 	lease *coordinationv1.Lease
 	// stale reports that the Lease must be read again, usually because a write has conflicted.
 	stale bool
-	// subjects identifies each record that the Lease may contain. There can be several, because a
+	// possibleRecords has each record that the Lease may contain. There can be several, because a
 	// write may have taken effect without a response.
-	subjects []subject
+	possibleRecords []recordSummary
 
 	// endedAt is when the last operation ended.
 	endedAt time.Time
 	// finished is the last operation, if its record stays to delay the deletion of its volume.
 	finished *entry
-	// awaited reports whether a caller is waiting for the next write, or for a confirming read.
+	// awaited reports whether a caller of the Store is waiting for the slot's next request.
 	awaited bool
 
-	// queued reports whether the slot is in pace.waiting.
+	// queued reports whether the slot is in pace.queue, because too many requests are running.
 	queued   bool
 	inFlight bool
 	// answeredAt is when the last request ended.
 	answeredAt time.Time
-	failure    outage
+	// failure tracks the failed requests for this Lease, and their backoff.
+	failure outage
 	// timer schedules the slot again when its next request is due.
 	timer *time.Timer
 }
@@ -99,17 +100,18 @@ func (s *slot) holdUntil() time.Time {
 	return s.finished.content.status.EndsAt
 }
 
-// wanted returns the operation, finished or not, that the Lease should contain now, if any.
-func (s *slot) wanted(now time.Time) *entry {
+// wantedEntry returns the operation, finished or not, that the Lease should contain now, if any.
+func (s *slot) wantedEntry(now time.Time) *entry {
 	if now.Before(s.holdUntil()) {
 		return s.finished
 	}
 	return s.entry
 }
 
-// next returns the next request and when it is due. keepFree is how long a free Lease is kept.
-func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
-	e := s.wanted(now)
+// nextRequest returns the next request that the Lease needs, and when to send it. keepFree is how
+// long a free Lease is kept before it is deleted.
+func (s *slot) nextRequest(keepFree time.Duration, now time.Time) (verb, time.Time) {
+	e := s.wantedEntry(now)
 	retryAt := s.failure.retryAt
 
 	switch {
@@ -122,9 +124,10 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	case e != nil && e.stored != e.content:
 		return updateLease, retryAt
 	case e != nil && s.awaited && e.isStored(now) && e.needsConfirmation(now):
+		// The record is up to date, but a caller must know that the Lease still contains it.
 		return getLease, retryAt
 	case e != nil:
-		// Renew the record, or clear it if it is finished and its time is up before then.
+		// Renew the record. If the record of a finished operation ends sooner, clear it at that time.
 		at := e.storedAt.Add(e.renewAfter)
 		if e == s.finished && s.holdUntil().Before(at) {
 			at = s.holdUntil()
@@ -133,30 +136,32 @@ func (s *slot) next(keepFree time.Duration, now time.Time) (verb, time.Time) {
 	case s.isFree():
 		return deleteLease, s.answeredAt.Add(keepFree)
 	case !s.awaited:
-		// The Lease has to be cleared, but a new operation may overwrite it first.
+		// Clearing the Lease isn't urgent, so give a new operation time to overwrite the record.
 		retryAt = later(retryAt, s.endedAt.Add(clearAfter))
 	}
-	return updateLease, retryAt
+	return updateLease, retryAt // This update clears the Lease.
 }
 
 // isFree reports whether the Lease has neither a record nor a holder, and no write has to be retried.
 // A failed write is retried even if nobody needs it anymore, because its success ends the outage.
 func (s *slot) isFree() bool {
-	return s.entry == nil && len(s.subjects) == 0 && s.failure.err == nil && s.lease != nil && holderOf(s.lease) == ""
+	return s.entry == nil && len(s.possibleRecords) == 0 && s.failure.err == nil &&
+		s.lease != nil && holderOf(s.lease) == ""
 }
 
-// isNeedless reports whether the Lease does not exist and nothing needs it any more.
-func (s *slot) isNeedless() bool {
-	return s.lease == nil && s.entry == nil && len(s.subjects) == 0 && !s.inFlight && s.failure.err == nil
+// canBeDropped reports whether the Lease doesn't exist, and the slot has nothing left to do.
+func (s *slot) canBeDropped() bool {
+	return s.lease == nil && s.entry == nil && len(s.possibleRecords) == 0 && !s.inFlight && s.failure.err == nil
 }
 
-// isAvailable reports whether an operation can be written to the Lease now.
+// isAvailable reports whether a new operation can be written to the Lease now. Unlike a free Lease,
+// an available Lease may still contain the record of an ended operation.
 func (s *slot) isAvailable(now time.Time) bool {
-	return s.wanted(now) == nil && s.foreign == nil && s.lease != nil && !s.inFlight && s.failure.err == nil
+	return s.wantedEntry(now) == nil && s.foreign == nil && s.lease != nil && !s.inFlight && s.failure.err == nil
 }
 
 func (s *slot) mayContain(claim types.UID) bool {
-	return slices.ContainsFunc(s.subjects, func(about subject) bool { return about.claim == claim })
+	return slices.ContainsFunc(s.possibleRecords, func(record recordSummary) bool { return record.claim == claim })
 }
 
 // slots are the known Leases by their number, including those that other processes hold.
@@ -170,9 +175,12 @@ func (s slots) choose(claim types.UID, now time.Time) *slot {
 	for _, slot := range s {
 		switch {
 		case !slot.isAvailable(now):
+			// The Lease is in use, doesn't exist, or its last request has failed.
 		case slot.mayContain(claim):
 			return slot
-		case best == nil || cmp.Or(len(best.subjects)-len(slot.subjects), slot.number-best.number) < 0:
+		case best == nil ||
+			cmp.Or(len(best.possibleRecords)-len(slot.possibleRecords), slot.number-best.number) < 0:
+			// This slot may have more records than the best so far, or as many and a lower number.
 			best = slot
 		}
 	}

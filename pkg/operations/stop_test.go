@@ -54,7 +54,7 @@ func TestStopDeletesFreeLeases(t *testing.T) {
 		p := start(t, a, "me", nil)
 		p.leaveFree("a")
 		a.setLatency(time.Hour)
-		if took := p.stopGracefully(); took != deleteAtStop {
+		if took := p.stopGracefully(); took != shutdownDeleteTimeout {
 			t.Errorf("the stop took %s", took)
 		}
 	})

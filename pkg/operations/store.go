@@ -129,11 +129,12 @@ type Status struct {
 	Err error
 }
 
-// entry is the Store's state for the operation of one claim.
+// entry is the Store's state for the operation of one claim. Store.mu guards it.
 type entry struct {
-	subject
-	// state is Waiting only until the first call may be made. Recovered, Lost and Forgotten are final.
+	recordSummary
+	// state is Waiting only until the driver may first be called. Lost and Forgotten are final.
 	state State
+
 	// content is what the Lease should contain.
 	content content
 	// stored is what was last written successfully, at storedAt.
@@ -143,13 +144,15 @@ type entry struct {
 	renewAfter time.Duration
 	// confirmedAt is when the Lease was last known to have the operation, from a write or a read.
 	confirmedAt time.Time
+
 	// encoded is the latest version of the operation that fits into a Lease, if any.
 	encoded *encoding
-	// tooLarge is why the latest request cannot be recorded.
-	tooLarge error
+	// encodeErr is why the latest version can't be recorded, for example because it is too large.
+	encodeErr error
+
 	// since is when this process began or adopted the operation.
 	since time.Time
-	// slot stands for the Lease that is assigned to the operation, if any.
+	// slot is the Store's state for the Lease that is assigned to the operation, or nil if none is.
 	slot *slot
 	// changed wakes the caller that is waiting for the write.
 	changed chan struct{}
@@ -163,41 +166,53 @@ func (e *entry) isInLease() bool { return e.stored.operation != "" }
 // be called concurrently for different claims.
 type Store struct{ *store }
 
-// store has the fields of a Store, which must remain a comparable type.
+// store has the fields of a Store. They are behind a pointer because maps and functions would make
+// Store incomparable, which would be an incompatible change of this package's API.
 type store struct {
 	cfg *Config
 	// unprotected counts the operations that went ahead without a record.
 	unprotected *prometheus.CounterVec
-	// background queues the slots with a due request that nobody is waiting for.
-	background workqueue.TypedInterface[*slot]
-	ready      chan struct{}
-	markReady  func()
+	// backgroundQueue holds the slots that need a request which isn't urgent, such as a renewal.
+	backgroundQueue workqueue.TypedInterface[*slot]
+
+	// ready is what Ready waits for. markReady closes it.
+	ready     chan struct{}
+	markReady func()
 	// answered wakes Flush after each response.
 	answered chan struct{}
-	// stopped is closed when Run ends.
-	stopped chan struct{}
+	// runEnded is closed when Run ends.
+	runEnded chan struct{}
 
-	mu        sync.Mutex
-	entries   map[types.UID]*entry
-	slots     slots
+	// mu guards all of the following fields. Release it with unlock, which runs the callbacks.
+	mu sync.Mutex
+	// entries holds the unfinished operations by the UID of their claim.
+	entries map[types.UID]*entry
+	// slots holds the state of each known Lease. A Lease is reused for one operation after another.
+	slots slots
+	// discovery is the state of the search for Leases that other processes have written.
 	discovery discovery
-	// creates and writes track the failed requests for new and for existing Leases. They are
-	// separate because a quota rejects new Leases while the existing ones can still be used.
-	creates outage
-	writes  outage
+
+	// createOutage and writeOutage track the failed requests for new and for existing Leases. They
+	// are separate because a quota rejects new Leases while the existing ones can still be used.
+	createOutage outage
+	writeOutage  outage
 	// failureLogged reports whether the log currently says that operations can't be recorded.
 	failureLogged bool
-	pace          pace
-	// lastTurn is the time of the latest renewal that takeTurn has planned.
-	lastTurn time.Time
+
+	// pace limits the concurrent requests, and tracks whether writes are too slow to wait for.
+	pace pace
+	// lastRenewalAt is the time for which planRenewal has most recently planned a renewal.
+	lastRenewalAt time.Time
+
 	// released is set by Release.
 	released bool
-	// stopping reports that the process is shutting down and has no more use for free Leases.
-	stopping bool
+	// shuttingDown means that the process has no more use for free Leases, which hold no operation.
+	shuttingDown bool
 	// quotaExceededAt is when a quota last rejected a request. Free Leases are then deleted early.
 	quotaExceededAt time.Time
 	// deleteFailedAt is when the deletion of a free Lease last failed, which postpones the others.
 	deleteFailedAt time.Time
+
 	// waitingDeletions holds the claims and volume names for which VolumeEnded returned false.
 	waitingDeletions map[types.UID]map[string]*waitingDeletion
 	// send sends a request in a new goroutine. It is nil unless Run is running.
@@ -216,15 +231,15 @@ func New(cfg Config) (*Store, error) {
 	return &Store{&store{
 		cfg:              &cfg,
 		unprotected:      newUnprotected(),
-		background:       workqueue.NewTyped[*slot](),
+		backgroundQueue:  workqueue.NewTyped[*slot](),
 		ready:            ready,
 		markReady:        sync.OnceFunc(func() { close(ready) }),
 		answered:         make(chan struct{}, 1),
-		stopped:          make(chan struct{}),
+		runEnded:         make(chan struct{}),
 		entries:          map[types.UID]*entry{},
 		slots:            slots{},
 		pace:             pace{alwaysLimited: cfg.SharesElectionPriority},
-		discovery:        discovery{saved: map[string]time.Time{}, asked: make(chan struct{}, 1)},
+		discovery:        discovery{savedVolumes: map[string]time.Time{}, searchNow: make(chan struct{}, 1)},
 		waitingDeletions: map[types.UID]map[string]*waitingDeletion{},
 	}}, nil
 }
@@ -234,35 +249,37 @@ func New(cfg Config) (*Store, error) {
 // another process has a record for the claim, Record adopts that record and returns Recovered.
 // delayed is called with each error that prolongs the wait.
 func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) Status {
-	e, _ := s.put(op, true)
-	return s.await(ctx, e, true, delayed)
+	e, _ := s.put(op, true /* isFirstCall */)
+	return s.await(ctx, e, true /* isFirstCall */, delayed)
 }
 
-// Rewrite is like Record, for each further call, including those of a recovered operation. It writes
-// nothing if the Lease already has this operation, but it may read the Lease as Confirm does.
+// Rewrite is like Record, but precedes each later CreateVolume call, and each call of a recovered
+// operation. If the Lease is up to date, Rewrite writes nothing, but may read it as Confirm does.
 func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
-	e, _ := s.put(op, false)
-	return s.await(ctx, e, false, func(error) {})
+	e, _ := s.put(op, false /* isFirstCall */)
+	return s.await(ctx, e, false /* isFirstCall */, func(error) {})
 }
 
-// put sets the operation of a claim. If first is set, it doesn't replace an existing operation.
-func (s *Store) put(op Operation, first bool) (e *entry, added bool) {
+// put stores op in the entry of its claim. isFirstCall means that op is about to make its first
+// CreateVolume call. In that case, an existing operation of the claim is kept, and added is false.
+func (s *Store) put(op Operation, isFirstCall bool) (e *entry, added bool) {
 	op.Driver = s.cfg.Driver
 	op.Node = s.cfg.Node
 	encoded, err := s.lastEncoding(op.Claim.UID).update(op)
 
 	s.mu.Lock()
 	defer s.unlock()
-	if e := s.entries[op.Claim.UID]; e != nil && first {
+	if e := s.entries[op.Claim.UID]; e != nil && isFirstCall {
 		return e, false
 	}
 
 	e = s.entryOf(&op)
-	if e.tooLarge = err; err == nil {
+	// If op can't be encoded, the entry stores the error and keeps its previous content.
+	if e.encodeErr = err; err == nil {
 		e.encoded = encoded
 		e.content = content{operation: encoded.text, status: statusOf(&op)}
 	}
-	return e, first
+	return e, isFirstCall
 }
 
 // entryOf returns the entry for the operation, and adds it if necessary. The caller must hold mu.
@@ -272,14 +289,14 @@ func (s *Store) entryOf(op *Operation) *entry {
 		e = &entry{since: time.Now(), changed: make(chan struct{}, 1)}
 		s.entries[op.Claim.UID] = e
 	}
-	e.subject = subjectOf(op)
+	e.recordSummary = summaryOf(op)
 	return e
 }
 
 // await calls advance until the operation no longer has to wait, or until ctx ends.
-func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(error)) Status {
-	for start := time.Now(); ; {
-		result, deadline := s.advance(e, first, start)
+func (s *Store) await(ctx context.Context, e *entry, isFirstCall bool, delayed func(error)) Status {
+	for waitStart := time.Now(); ; {
+		result, waitUntil := s.advance(e, isFirstCall, waitStart)
 		if result.State != Waiting {
 			return result
 		}
@@ -288,94 +305,96 @@ func (s *Store) await(ctx context.Context, e *entry, first bool, delayed func(er
 		}
 		select {
 		case <-e.changed:
-		case <-time.After(time.Until(deadline)):
+		case <-time.After(time.Until(waitUntil)):
 		case <-ctx.Done():
 			return result
 		}
 	}
 }
 
-// advance starts to write the operation, and returns its status. If the state is Waiting, it also
-// returns the deadline for a wait that began at start.
-//
-// A CreateVolume call goes ahead without its record at the deadline, and immediately after a
-// refusal or while writes are known to be too slow. That risks a leak if the process dies during
-// the call, but waiting would stop all provisioning for as long as Leases fail. A call never goes
-// ahead for an operation that is known to be lost or forgotten.
-func (s *Store) advance(e *entry, first bool, start time.Time) (_ Status, deadline time.Time) {
+// advance starts to write the operation, and returns its status. waitStart is when the caller began
+// to wait. If the state is Waiting, the caller must call advance again no later than waitUntil.
+func (s *Store) advance(e *entry, isFirstCall bool, waitStart time.Time) (_ Status, waitUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
 
 	now := time.Now()
 	if s.entries[e.claim] != e {
-		return Status{State: Lost}, now
+		return Status{State: Lost}, now // The operation has ended in the meantime.
 	}
 	if e.state == Waiting && e.slot == nil {
+		// If another process has a record for this claim, e takes it over and becomes Recovered.
 		s.adoptFor(e.claim, leaseAbandoned, leaseHeld)
 	}
+
 	switch {
-	case e.state == Lost, e.state == Forgotten, e.state == Recovered && first:
+	case e.state == Lost, e.state == Forgotten, e.state == Recovered && isFirstCall:
+		// The caller must not call the driver. Either the operation is over for this process, or the
+		// caller wants to begin a new operation although a recovered one has to be finished.
 		return Status{State: e.state}, now
-	case e.tooLarge != nil:
-		return s.proceed(e, e.tooLarge), now
+	case e.encodeErr != nil:
+		return s.proceed(e, e.encodeErr), now
 	case s.cfg.ReadOnly, e.isStored(now) && !e.needsConfirmation(now):
+		// Recording is disabled, or the Lease is known to be up to date.
 		return s.proceed(e, nil), now
 	}
 
-	// If RBAC has been denying access to Leases, check whether it still does.
-	deadline = s.discovery.askAgain(now)
-	if now.Before(deadline) {
-		return Status{State: Waiting}, deadline
+	// If RBAC has been denying access to Leases, wait for a new search to show whether it still does.
+	waitUntil = s.discovery.requestSearchIfPaused(now)
+	if now.Before(waitUntil) {
+		return Status{State: Waiting}, waitUntil
 	}
 
-	obstacle, err := s.assignSlot(e, now)
+	leaseOutage, err := s.assignSlot(e, now)
 	if err != nil {
 		return s.proceed(e, err), now
 	}
-	if now.Sub(start) >= recordWait && !s.pace.isLate(now) {
-		s.pace.missed(now)
-		s.wakeCalls()
+	if now.Sub(waitStart) >= recordWait && !s.pace.recordsAreLate(now) {
+		// This caller has waited in vain. Mark the records as late, which reduces the concurrent
+		// requests and lets the other callers proceed without waiting as well.
+		s.pace.markRecordsLate(now)
+		s.wakeCallers()
 	}
 
-	deadline = obstacle.deadline(start, now, recordWait)
-	if e.slot != nil && now.Before(deadline) {
-		s.hurry(e.slot) // Even a late record protects a long call.
+	// Wait for the write for up to recordWait. An outage shortens the wait, and a refusal ends it.
+	waitUntil = leaseOutage.deadline(waitStart, now, recordWait)
+	if e.slot != nil && now.Before(waitUntil) {
+		s.scheduleUrgently(e.slot) // Even a record that is written late protects the rest of a long call.
 	}
-	if !now.Before(deadline) || s.pace.isLate(now) {
-		return s.proceed(e, cmp.Or(obstacle.cause(now), errNoAnswer)), now
+	if !now.Before(waitUntil) || s.pace.recordsAreLate(now) {
+		// Let the CreateVolume call go ahead without the write. That risks a leak if the process dies
+		// during the call, but waiting would stop all provisioning for as long as Leases fail.
+		return s.proceed(e, cmp.Or(leaseOutage.cause(now), errNoAnswer)), now
 	}
-	return Status{State: Waiting, Err: obstacle.cause(now)}, deadline
+	return Status{State: Waiting, Err: leaseOutage.cause(now)}, waitUntil
 }
 
 // assignSlot gives the operation a slot if it can. It returns the outage state of the requests that
 // the record now depends on, or errLimit if all Leases are in use. The caller must hold mu.
 //
-// No slot is assigned before the first search for existing Leases has succeeded. An earlier process
-// may have left a record of the claim, which must be adopted, because a second operation could
-// request another volume. Nor is one assigned while updates are refused or keep failing, because
-// its record could be neither renewed nor cleared, and a later process would replay it.
-//
-// An existing Lease is preferred to a new one, because it works even if a quota is exhausted. That
-// overwrites nothing of value, since choose offers only Leases whose operations have ended and
-// delay no deletion. If another process has taken the Lease or its number in the meantime, the
-// write conflicts, handleRead detaches the slot, and the operation gets another one.
-//
-// No slot is added while creates are refused or keep failing, so that more claims don't cause more
-// requests. One slot keeps trying, and its success ends the outage (see giveUpCreating).
+// Another process may have taken the chosen Lease, or its name, in the meantime. The write then
+// conflicts, handleRead detaches the slot, and the operation gets another slot.
 func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 	switch {
 	case !s.discovery.done:
+		// The existing Leases haven't been read yet. If an earlier process has left a record for the
+		// claim, that record must be adopted, because a new operation could request a second volume.
 		return &s.discovery.failure, nil
-	case s.writes.failsOpen(now):
-		return &s.writes, nil
+	case s.writeOutage.isPersistent(now):
+		// A new record could be neither renewed nor cleared, so a later process would replay it.
+		return &s.writeOutage, nil
 	}
 
 	if e.slot == nil {
+		// Assign an existing Lease if possible, because that works even if a quota is exhausted.
+		// choose offers only Leases whose operations have ended and delay no deletion.
 		switch e.slot = s.slots.choose(e.claim, now); {
 		case e.slot != nil:
 			// An existing Lease is reused.
-		case s.creates.failsOpen(now):
-			return &s.creates, nil
+		case s.createOutage.isPersistent(now):
+			// Add no slot, so that more claims don't cause more failing requests. One earlier slot
+			// keeps trying, and its success ends the outage (see giveUpCreating).
+			return &s.createOutage, nil
 		case len(s.slots) >= maxLeases:
 			return nil, errLimit
 		default:
@@ -383,27 +402,28 @@ func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 		}
 		e.slot.entry = e
 	}
-	return s.obstacleOf(e.slot), nil
+	return s.outageOf(e.slot), nil
 }
 
-// obstacleOf returns the outage state that applies to the slot's requests. The caller must hold mu.
-func (s *Store) obstacleOf(slot *slot) *outage {
+// outageOf returns the outage state that applies to the slot's requests. The caller must hold mu.
+func (s *Store) outageOf(slot *slot) *outage {
 	switch {
 	case apierr.Refused(slot.failure.err): // Admission may refuse individual Leases.
 		return &slot.failure
 	case slot.lease == nil:
-		return &s.creates
+		return &s.createOutage
 	}
-	return &s.writes
+	return &s.writeOutage
 }
 
-// proceed returns the status with which the driver may be called. If the latest content isn't in
-// the Lease, cause says why. The caller must hold mu.
+// proceed ends the wait for the record, and returns the status with which the driver may be called.
+// If the latest content isn't in the Lease, cause says why. The caller must hold mu.
 func (s *Store) proceed(e *entry, cause error) Status {
 	result := Status{State: Unprotected, Err: cause}
 	if e.isInLease() {
 		result = Status{State: Recorded}
 	}
+
 	if e.state == Waiting {
 		e.state = result.State
 		if result.Err != nil {
@@ -450,8 +470,8 @@ func (s *Store) LeaseOf(claim types.UID) *coordinationv1.Lease {
 	return nil
 }
 
-// wakeCalls makes all callers that are waiting for a record check again. The caller must hold mu.
-func (s *Store) wakeCalls() {
+// wakeCallers makes all callers that are waiting for a record check again. The caller must hold mu.
+func (s *Store) wakeCallers() {
 	for _, e := range s.entries {
 		signal(e.changed)
 	}
@@ -472,6 +492,7 @@ func (s *Store) unlock() {
 	}
 }
 
+// signal wakes the receiver of a buffered channel, without blocking if a signal is already pending.
 func signal(wake chan<- struct{}) {
 	select {
 	case wake <- struct{}{}:
@@ -483,8 +504,9 @@ func signal(wake chan<- struct{}) {
 // Lease. If none begins within a second, the Lease is cleared.
 func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
 
-// EndAt is like End, but keeps the record, and Ended false, until holdUntil. The record stores that
-// time as Progress.EndsAt. It is still renewed, so that an administrator can end it earlier.
+// EndAt is like End, but keeps the record until holdUntil, which delays the deletion of the volume
+// (see Ended). The record stores that time as Progress.EndsAt. The Lease is still renewed, so that
+// an administrator can end the delay earlier.
 func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -503,6 +525,8 @@ func (s *Store) Withdraw(claim types.UID) {
 	}
 }
 
+// end removes the operation from the Store, and frees its Lease. If holdUntil is in the future and
+// the record may have been written, the record stays until then. The caller must hold mu.
 func (s *Store) end(e *entry, holdUntil time.Time) {
 	delete(s.entries, e.claim)
 	if slot := e.slot; slot != nil {
@@ -529,19 +553,22 @@ func detach(slot *slot) {
 	}
 }
 
-// VolumeSaved ends the records that other processes have of the named volume, because its
-// PersistentVolume exists. That includes the records that the next search finds, by which time the
-// PersistentVolume may be gone.
+// VolumeSaved tells the Store that the named volume has a PersistentVolume. Any operation that
+// another process has recorded for the volume is therefore complete, and the Store clears its record.
 func (s *Store) VolumeSaved(name string) {
 	s.mu.Lock()
 	defer s.unlock()
 
+	// The next search may find more such records, when the PersistentVolume may already be gone. So
+	// remember the name if a search is expected to succeed. A leader doesn't need the name, because
+	// it takes over all records in its first search.
 	if !s.cfg.Exclusive && s.needsSearch() && !apierr.Refused(s.discovery.failure.err) {
-		s.discovery.saved[name] = time.Now()
+		s.discovery.savedVolumes[name] = time.Now()
 	}
+
 	for _, slot := range s.slots {
-		if f := slot.foreign; f != nil && f.op != nil && f.op.VolumeName == name {
-			s.reclaim(slot)
+		if other := slot.foreign; other != nil && other.op != nil && other.op.VolumeName == name {
+			s.clearForeignRecord(slot)
 		}
 	}
 }

@@ -34,8 +34,8 @@ type SweeperConfig struct {
 // node was deleted. Any volume that those operations created was lost with the node. With
 // --node-deployment, one process runs a Sweeper for all nodes.
 type Sweeper struct {
-	cfg  SweeperConfig
-	gone nodesweep.Sweeper
+	cfg         SweeperConfig
+	nodeSweeper nodesweep.Sweeper
 }
 
 // NewSweeper returns a Sweeper. It sends no requests before Run.
@@ -43,7 +43,7 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	if cfg.Leases == nil || cfg.Nodes == nil || cfg.Driver == "" {
 		return nil, errors.New("a sweeper of operation Leases needs Leases, Nodes and Driver")
 	}
-	return &Sweeper{cfg: cfg, gone: nodesweep.Sweeper{
+	return &Sweeper{cfg: cfg, nodeSweeper: nodesweep.Sweeper{
 		Kind:      "operation Leases",
 		Component: "operations sweep",
 		Interval:  sweepInterval,
@@ -52,18 +52,20 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	}}, nil
 }
 
-// Run sweeps periodically until stop ends. A deletion that has begun by then finishes with the
-// context work. Run may be called again after it has returned.
-func (s *Sweeper) Run(stop, work context.Context) error {
-	s.gone.Run(stop, work, s.sweep)
+// Run sweeps periodically until stopCtx ends. A deletion that has begun by then may continue until
+// workCtx ends. Run may be called again after it has returned.
+func (s *Sweeper) Run(stopCtx, workCtx context.Context) error {
+	s.nodeSweeper.Run(stopCtx, workCtx, s.sweep)
 	return nil
 }
 
 // sweep checks the driver's Leases once. It deletes nothing if Leases or nodes can't be listed.
-func (s *Sweeper) sweep(stop, work context.Context) error {
-	leases, err := listLeases(stop, s.cfg.Leases, names{driver: s.cfg.Driver}.selector()+","+wellknown.LabelOperationsNode)
+func (s *Sweeper) sweep(stopCtx, workCtx context.Context) error {
+	// Only the Leases that belong to a node have the node label.
+	leases, err := listLeases(stopCtx, s.cfg.Leases,
+		names{driver: s.cfg.Driver}.selector()+","+wellknown.LabelOperationsNode)
 	if err != nil || len(leases) == 0 {
-		s.gone.Reset()
+		s.nodeSweeper.Reset()
 		return err
 	}
 
@@ -76,7 +78,7 @@ func (s *Sweeper) sweep(stop, work context.Context) error {
 			Delete: func(ctx context.Context) error { return s.remove(ctx, lease) },
 		}
 	}
-	return s.gone.Sweep(stop, work, objects)
+	return s.nodeSweeper.Sweep(stopCtx, workCtx, objects)
 }
 
 // remove deletes the Lease, unless it has changed since it was listed.
