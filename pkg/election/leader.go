@@ -51,9 +51,9 @@ type Config struct {
 	// Gate, if set, is called before each attempt to acquire the Lease. It blocks while this
 	// process must not become the leader, and returns an error only after its context has ended.
 	Gate func(context.Context) error
-	// Spread is for a Lease with hundreds of contenders. Each waits for a random time of up to
-	// Spread before it tries to acquire a free Lease, and doesn't try if another was faster. Zero
-	// disables the wait, which gives the fastest failover.
+	// Spread is for a Lease with hundreds of contenders. Each contender waits for a random time of up
+	// to Spread before it tries to acquire a free Lease, and doesn't try if another one was faster.
+	// Zero disables the wait, which gives the fastest failover.
 	Spread time.Duration
 	// Events is optional, and records when this process starts and stops leading.
 	Events resourcelock.EventRecorder
@@ -65,7 +65,8 @@ var ErrLeaseLost = errors.New("the leader lease is lost")
 // healthMargin is how long after the expiry of its lease a leader still reports being healthy.
 const healthMargin = 20 * time.Second
 
-// Leader acquires a lease and works while it holds it. Its methods may be called concurrently.
+// Leader acquires a Lease, and runs the leader's work while it holds that Lease. Draining means
+// waiting for the calls in flight to finish. The methods may be called concurrently.
 //
 //	standby ──lease is free or expired──▶ leading ──context ends──▶ draining ─▶ release lease ─▶ nil
 //	   │ context ends                        │ lease not renewed, or held by another process
@@ -77,10 +78,10 @@ type Leader struct {
 	name    string
 	client  *leaseClient
 	standby *standby
-	// ahead delivers the result of ReadAhead. It is nil if ReadAhead wasn't called, or once the
-	// first attempt has used the result.
-	ahead chan earlyRead
-	// answered is set once an attempt has acquired the Lease, or has found that another was first.
+	// readAheadResult delivers the Lease that ReadAhead has read. It is nil if ReadAhead wasn't
+	// called, or once the first attempt to acquire the Lease has used the result.
+	readAheadResult chan earlyRead
+	// answered is set once an attempt has acquired the Lease, or found that another process has it.
 	answered atomic.Bool
 
 	// mu guards the following fields.
@@ -88,12 +89,12 @@ type Leader struct {
 	leading bool
 	// lost reports that the Lease has expired, or that another process has acquired it.
 	lost bool
-	// renewed is when the last successful renewal was sent.
-	renewed time.Time
+	// renewedAt is when the last successful renewal was sent.
+	renewedAt time.Time
 	// changed is closed and replaced at each renewal, and when the Lease is lost.
 	changed chan struct{}
-	// before describes the earlier holders of the Lease. Each attempt to acquire it sets this.
-	before predecessors
+	// earlierHolders is set by each attempt to acquire the Lease.
+	earlierHolders predecessors
 }
 
 // NewLeader returns a Leader, or an error if cfg is invalid. It sends no requests.
@@ -133,23 +134,24 @@ func (l *Leader) Leading() bool {
 // Healthy returns an error if this process is still leading 20 seconds after its Lease has expired,
 // which means that it hangs. A standby is always healthy.
 func (l *Leader) Healthy() error {
-	leading, renewed := l.state()
-	if age := time.Since(renewed); leading && age > l.cfg.LeaseDuration+healthMargin {
+	leading, renewedAt := l.state()
+	if age := time.Since(renewedAt); leading && age > l.cfg.LeaseDuration+healthMargin {
 		return fmt.Errorf("failed to renew the leader lease %s/%s for %s", l.cfg.Namespace, l.name, age.Round(time.Second))
 	}
 	return nil
 }
 
-// Ready returns an error until the API server has answered an attempt to acquire the Lease. It also
-// returns an error if this process can't lead, because the API server has refused all its requests
-// for the Lease so far, or has refused its last write while no other process holds the Lease. After
-// the first answer, an outage of the API server doesn't affect readiness.
+// Ready returns an error in three cases. A later outage of the API server isn't one of them.
+//
+//   - The API server hasn't answered an attempt to acquire the Lease yet.
+//   - It has refused all of this process's requests for the Lease so far.
+//   - It has refused this process's last write, and no other process holds the Lease.
 func (l *Leader) Ready() error {
-	seen := l.standby.observer.get()
-	err := l.client.refusal(!seen.taken())
+	observed := l.standby.observer.get()
+	err := l.client.refusal(!observed.isTaken())
 
 	// With Spread, a process that sees a holder makes no attempt, so the watch is its only answer.
-	onlyWatches := l.cfg.Spread > 0 && seen.lastHeld != nil
+	onlyWatches := l.cfg.Spread > 0 && observed.lastHeld != nil
 	if err == nil && !l.answered.Load() && !onlyWatches {
 		err = errors.New("no response from the API server yet")
 	}
@@ -160,18 +162,18 @@ func (l *Leader) Ready() error {
 }
 
 // Holds returns nil if this process may start an operation as the leader, even while it drains.
-// That requires that it sent its last successful renewal within the renew deadline, and hasn't lost
-// the Lease. Holds doesn't block.
+// The process must not have lost the Lease, and must have sent its last successful renewal within
+// the renew deadline. Holds doesn't block.
 func (l *Leader) Holds() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.holds()
+	return l.holdsLocked()
 }
 
-// holds is Holds for callers that hold mu.
-func (l *Leader) holds() error {
-	switch age := time.Since(l.renewed); {
-	case l.lost: // This comes first, because a waiter may check only after Run has returned.
+// holdsLocked is Holds for callers that hold mu.
+func (l *Leader) holdsLocked() error {
+	switch age := time.Since(l.renewedAt); {
+	case l.lost: // This comes first, so that await still sees the loss after Run has returned.
 		return ErrLeaseLost
 	case !l.leading:
 		return errors.New("this process does not hold the leader lease")
@@ -192,16 +194,17 @@ func (l *Leader) AwaitRenewal(ctx context.Context) error {
 	return l.await(ctx, func(err error) bool { return errors.Is(err, ErrLeaseLost) })
 }
 
-// await waits until Holds returns nil or an error that final accepts, and returns that result.
-func (l *Leader) await(ctx context.Context, final func(error) bool) error {
+// await waits until Holds returns nil or an error for which isFinal is true, and returns that result.
+func (l *Leader) await(ctx context.Context, isFinal func(error) bool) error {
 	for {
 		l.mu.Lock()
-		err := l.holds()
+		err := l.holdsLocked()
 		changed := l.changed
 		l.mu.Unlock()
-		if err == nil || final(err) {
+		if err == nil || isFinal(err) {
 			return err
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -210,10 +213,10 @@ func (l *Leader) await(ctx context.Context, final func(error) bool) error {
 	}
 }
 
-func (l *Leader) state() (leading bool, renewed time.Time) {
+func (l *Leader) state() (leading bool, renewedAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.leading, l.renewed
+	return l.leading, l.renewedAt
 }
 
 func (l *Leader) setLeading(on bool) {
@@ -229,27 +232,27 @@ func (l *Leader) setLeading(on bool) {
 
 // heldUntil returns the time before which no other process acquires the lease.
 func (l *Leader) heldUntil() time.Time {
-	_, renewed := l.state()
-	return renewed.Add(l.cfg.LeaseDuration)
+	_, renewedAt := l.state()
+	return renewedAt.Add(l.cfg.LeaseDuration)
 }
 
-// lose marks the Lease as lost, and returns how long calls in flight may continue. That never
-// extends beyond heldUntil, when another process may start to lead and make its own calls.
-func (l *Leader) lose() time.Duration {
+// markLost marks the Lease as lost, and returns how long calls in flight may continue. They get
+// LeaseDuration − RenewDeadline, but must end by heldUntil, when another process may start to lead.
+func (l *Leader) markLost() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lost = true
 	l.wake()
-	return max(0, min(time.Until(l.renewed.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
+	return max(0, min(time.Until(l.renewedAt.Add(l.cfg.LeaseDuration)), l.cfg.LeaseDuration-l.cfg.RenewDeadline))
 }
 
-// noteRenewal stores the time at which a successful renewal was sent. Other processes consider the
-// Lease valid for longer, because they count from when they see the renewal.
+// noteRenewal stores the time at which a successful renewal was sent. Counting from that time is
+// safe, because other processes count from the later time at which they see the renewal.
 func (l *Leader) noteRenewal(sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if sent.After(l.renewed) { // Responses may arrive out of order.
-		l.renewed = sent
+	if sent.After(l.renewedAt) { // Responses may arrive out of order.
+		l.renewedAt = sent
 	}
 	l.wake()
 }

@@ -39,12 +39,12 @@ type leaseClient struct {
 
 	// mu guards the following fields.
 	mu sync.Mutex
-	// allowed reports whether any request has succeeded.
-	allowed bool
-	// refused is the latest refusal, for as long as no request has succeeded.
-	refused error
-	// unwritable is the latest refusal of a write, unless a write has succeeded since.
-	unwritable error
+	// anySucceeded reports whether any request has succeeded.
+	anySucceeded bool
+	// initialRefusal is the latest refusal. It is nil from the first successful request on.
+	initialRefusal error
+	// writeRefusal is the latest refusal of a write, unless a write has succeeded since.
+	writeRefusal error
 }
 
 func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient {
@@ -61,10 +61,10 @@ func newLeaseClient(cfg *Config, name string, leading func() bool) *leaseClient 
 func (c *leaseClient) request(ctx context.Context, verb string,
 	send func(context.Context, leaseAPI) (*coordinationv1.Lease, error),
 ) (lease *coordinationv1.Lease, err error) {
-	sending, cancel := context.WithTimeout(ctx, max(time.Second, c.cfg.RenewDeadline))
+	requestCtx, cancel := context.WithTimeout(ctx, max(time.Second, c.cfg.RenewDeadline))
 	defer cancel()
-	err = loop.Guard(sending, component, func() (err error) {
-		lease, err = send(sending, c.cfg.Leases.Leases(c.cfg.Namespace))
+	err = loop.Guard(requestCtx, component, func() (err error) {
+		lease, err = send(requestCtx, c.cfg.Leases.Leases(c.cfg.Namespace))
 		return err
 	})
 	if err != nil {
@@ -72,7 +72,7 @@ func (c *leaseClient) request(ctx context.Context, verb string,
 	}
 
 	if apierrors.IsNotFound(err) && verb != "create" {
-		// This doesn't count as an answer, because creating the Lease may still be refused.
+		// A missing Lease isn't a failure. Nor is it a success, because a create may still be refused.
 		return nil, err
 	}
 	err = c.withRemedy(err)
@@ -116,9 +116,9 @@ func (c *leaseClient) write(ctx context.Context, lease *coordinationv1.Lease) (*
 	})
 }
 
-// noteAnswer stores a success or a refusal for Leader.Ready. Bad credentials count as a refusal
-// here, although they may be temporary. The requests are retried anyway, and a process that never
-// had valid credentials must not look ready.
+// noteAnswer stores a success or a refusal for Leader.Ready, and ignores other errors. Bad
+// credentials count as a refusal here, although they may be temporary. The requests are retried
+// anyway, and a process that never had valid credentials must not look ready.
 func (c *leaseClient) noteAnswer(verb string, err error) {
 	if err != nil && !apierr.Refused(err) && !apierr.Denied(err) {
 		return
@@ -126,24 +126,24 @@ func (c *leaseClient) noteAnswer(verb string, err error) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.allowed {
-		c.allowed = err == nil
-		c.refused = err
+	if !c.anySucceeded {
+		c.anySucceeded = err == nil
+		c.initialRefusal = err
 	}
 	if verb != "get" {
-		c.unwritable = err
+		c.writeRefusal = err
 	}
 }
 
-// refusal returns why the Lease can't be used, or nil. If some request has succeeded, only a
-// refused write counts, and only if needsWrite is set.
+// refusal returns why the Lease can't be used, or nil. Until a request has succeeded, any refusal
+// counts. After that, only a refused write counts, and only if needsWrite is set.
 func (c *leaseClient) refusal(needsWrite bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.refused == nil && needsWrite {
-		return c.unwritable
+	if c.initialRefusal == nil && needsWrite {
+		return c.writeRefusal
 	}
-	return c.refused
+	return c.initialRefusal
 }
 
 // reportFailure logs err, which may be nil. Errors of one kind are logged at most every 30 seconds.

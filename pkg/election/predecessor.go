@@ -13,23 +13,24 @@ import (
 // ForeignHolderSince reports whether another program, such as external-provisioner after a
 // rollback, may have held the leader Lease after t and before this process. Call it while leading.
 func (l *Leader) ForeignHolderSince(t time.Time) bool {
-	before := l.predecessors()
-	return before.foreign || t.Before(before.foreignUntil)
+	earlierHolders := l.predecessors()
+	return earlierHolders.foreign || t.Before(earlierHolders.foreignUntil)
 }
 
 func (l *Leader) predecessors() predecessors {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.before
+	return l.earlierHolders
 }
 
 // predecessors is what a leader knows about earlier holders of its lease.
 type predecessors struct {
-	// foreign reports whether the last holder may have been another program. It depends on no clock.
+	// foreign reports whether the last holder may have been another program. Unlike foreignUntil,
+	// it doesn't depend on any clock.
 	foreign bool
 	// foreignUntil is when this program last took over from another program, or zero if no such
-	// takeover is known. It is stored in the Lease, because the leader that took over may exit
-	// before it has acted on this information.
+	// takeover is known. The time is stored in the Lease for later leaders, because the leader that
+	// took over may exit before it has acted on this information.
 	foreignUntil time.Time
 }
 
@@ -44,17 +45,17 @@ func predecessorsOf(lease, lastHeld *coordinationv1.Lease, now time.Time) predec
 
 func lastHolderIsForeign(lease, lastHeld *coordinationv1.Lease) bool {
 	switch {
-	case lease == nil:
+	case lease == nil: // The Lease was deleted, or has never existed.
 		return lastHeld != nil && !isOurIdentity(holderOf(lastHeld))
 	case holderOf(lease) != "":
 		return !isOurIdentity(holderOf(lease))
 	case releasedByUs(lease):
 		return false
-	case lastHeld != nil && sameTerm(lease, lastHeld):
+	case lastHeld != nil && sameTerm(lease, lastHeld): // The holder in lastHeld has released it.
 		return !isOurIdentity(holderOf(lastHeld))
 	default:
-		// Versions of this program that don't set AnnReleasedAt release the Lease just as client-go
-		// does. When in doubt, assume another program, which is the safe choice for the data.
+		// It is unknown who released the Lease, because versions of this program that don't set
+		// AnnReleasedAt release it as client-go does. Assuming another program is safer for the data.
 		return true
 	}
 }

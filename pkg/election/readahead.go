@@ -17,11 +17,11 @@ type earlyRead struct {
 // ReadAhead starts to read the leader Lease, so that Run's first attempt to acquire it only has to
 // write it. It doesn't block, and acquires nothing. It may be called once before Run, or not at all.
 func (l *Leader) ReadAhead(ctx context.Context) {
-	ahead := make(chan earlyRead, 1)
-	l.ahead = ahead
+	results := make(chan earlyRead, 1)
+	l.readAheadResult = results
 	go func() {
 		lease, err := l.client.get(ctx)
-		ahead <- earlyRead{lease: lease, err: err, at: time.Now()}
+		results <- earlyRead{lease: lease, err: err, at: time.Now()}
 	}()
 }
 
@@ -29,11 +29,12 @@ func (l *Leader) ReadAhead(ctx context.Context) {
 // result of ReadAhead may be out of date, but that is as safe as any other read. The write carries
 // the resource version, and fails if the Lease has changed.
 func (l *Leader) readToAcquire(ctx context.Context) (*coordinationv1.Lease, error) {
-	if ahead := l.ahead; ahead != nil {
-		l.ahead = nil
-		read := <-ahead
-		// An old result would probably cause a conflict, which costs a retry period. Nor may the
-		// result replace a version that the watch has seen.
+	if results := l.readAheadResult; results != nil {
+		l.readAheadResult = nil
+		read := <-results
+
+		// Use the result only if it is recent, because a conflict would cost a retry period. Also
+		// discard it if the watch has seen another version, which the result must not replace.
 		recent := time.Since(read.at) < l.cfg.RetryPeriod
 		if read.err == nil && recent && !l.standby.observer.get().contradicts(read.lease) {
 			return read.lease, nil

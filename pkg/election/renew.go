@@ -26,7 +26,8 @@ func (l *Leader) renew(ctx context.Context, lease *coordinationv1.Lease) (err er
 	}
 }
 
-// renewOnce renews the Lease one retry period after the last renewal was sent, retrying until expiry.
+// renewOnce renews the Lease one retry period after the last renewal was sent. It retries until the
+// Lease expires.
 //
 // A request may take the whole renew deadline, so a single request that is never answered could
 // cost the Lease. A second series of attempts therefore begins after half that time. Because of the
@@ -37,16 +38,16 @@ func (l *Leader) renewOnce(ctx context.Context, lease *coordinationv1.Lease) (*c
 		err   error
 	}
 
-	var trying sync.WaitGroup
-	defer trying.Wait()
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
 	ctx, cancel := context.WithDeadline(ctx, l.heldUntil())
 	defer cancel()
 
-	_, renewed := l.state()
-	due := max(0, l.cfg.RetryPeriod-time.Since(renewed))
+	_, renewedAt := l.state()
+	untilRenewal := max(0, l.cfg.RetryPeriod-time.Since(renewedAt))
 	results := make(chan result, 2)
-	for _, pause := range []time.Duration{due, due + l.cfg.RenewDeadline/2} {
-		trying.Go(func() {
+	for _, pause := range []time.Duration{untilRenewal, untilRenewal + l.cfg.RenewDeadline/2} {
+		attempts.Go(func() {
 			written, err := l.renewAfter(ctx, pause, lease)
 			results <- result{written, err}
 		})
@@ -55,7 +56,7 @@ func (l *Leader) renewOnce(ctx context.Context, lease *coordinationv1.Lease) (*c
 	return first.lease, first.err
 }
 
-// renewAfter renews the Lease after a pause. It retries until ctx ends or another process holds it.
+// renewAfter renews the Lease after a pause. It retries until ctx ends or the Lease has a new holder.
 func (l *Leader) renewAfter(
 	ctx context.Context, pause time.Duration, lease *coordinationv1.Lease,
 ) (*coordinationv1.Lease, error) {
@@ -66,7 +67,7 @@ func (l *Leader) renewAfter(
 		case <-time.After(pause):
 		}
 
-		renewed, err := l.hold(ctx, lease)
+		renewed, err := l.writeAsHolder(ctx, lease)
 		if err == nil {
 			return renewed, nil
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
-// observation is the state of the leader Lease, as it was last read or reported by the watch.
+// observation is the state of the leader election Lease, as it was last read or reported by a watch.
 type observation struct {
 	// seen is false until the first observation.
 	seen bool
@@ -39,8 +39,8 @@ type observation struct {
 	lastHeld *coordinationv1.Lease
 }
 
-// taken reports whether another process holds the lease, and it has not expired.
-func (o observation) taken() bool { return o.heldByOther && time.Now().Before(o.expires) }
+// isTaken reports whether another process holds the Lease, and the Lease hasn't expired.
+func (o observation) isTaken() bool { return o.heldByOther && time.Now().Before(o.expires) }
 
 // leaseObserver stores the last observation. Its methods may be called concurrently.
 type leaseObserver struct {
@@ -54,11 +54,12 @@ func (o *leaseObserver) get() observation {
 	return o.observation
 }
 
-// change lets f modify the observation, and returns the result. If f returns true, it closes changed.
-func (o *leaseObserver) change(f func(*observation) bool) observation {
+// update calls modify under the lock, and returns the resulting observation. modify reports whether
+// it has changed anything, in which case the goroutines that wait on changed are woken.
+func (o *leaseObserver) update(modify func(*observation) bool) observation {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if f(&o.observation) {
+	if modify(&o.observation) {
 		close(o.changed)
 		o.changed = make(chan struct{})
 	}
@@ -87,22 +88,24 @@ func newStandby(cfg *Config, name string) *standby {
 	}
 }
 
-// observe stores the Lease, which is nil if it doesn't exist, and returns the new observation. If a
-// Lease that another process holds is deleted, that is ignored until the Lease expires, because its
-// holder keeps working until it notices the deletion.
+// observe stores the Lease, which is nil if it doesn't exist, and returns the new observation.
 //
 // The expiry counts from when this process first sees a version, and ignores the times in the
-// Lease. The holder counts from when it sent that version, which is earlier. So it gives up before
-// anybody takes over, even if their clocks disagree.
+// Lease. The holder counts from when it sent that version, which is earlier. So the holder gives up
+// before any other process takes over, even if their clocks disagree.
 func (s *standby) observe(lease *coordinationv1.Lease) observation {
-	return s.observer.change(func(o *observation) bool {
+	return s.observer.update(func(observed *observation) bool {
 		var version string
 		var duration time.Duration
 		if lease != nil {
 			version = lease.ResourceVersion
 			duration = time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second
 		}
-		if lease == nil && o.taken() || o.seen && o.version == version {
+
+		// Ignore a version that is already known. Also ignore the deletion of another process's Lease
+		// until that Lease expires, because its holder keeps working until it notices the deletion.
+		if lease == nil && observed.isTaken() ||
+			observed.seen && observed.version == version {
 			return false
 		}
 
@@ -110,95 +113,96 @@ func (s *standby) observe(lease *coordinationv1.Lease) observation {
 			duration = s.cfg.LeaseDuration
 		}
 		holder := holderOf(lease)
-		o.seen = true
-		o.version = version
-		o.holder = holder
-		o.expires = time.Now().Add(duration)
+		observed.seen = true
+		observed.version = version
+		observed.holder = holder
+		observed.expires = time.Now().Add(duration)
 		if holder != "" {
-			o.lastHeld = lease
+			observed.lastHeld = lease
 		}
-		o.heldByOther = holder != "" && holder != s.cfg.Identity && (s.cfg.Replaces == nil || !s.cfg.Replaces(holder))
+		observed.heldByOther = holder != "" && holder != s.cfg.Identity &&
+			(s.cfg.Replaces == nil || !s.cfg.Replaces(holder))
 		return true
 	})
 }
 
-// mayTry waits until this process may try to acquire the Lease. It returns false if ctx ends first.
-func (s *standby) mayTry(ctx context.Context) bool {
-	for ctx.Err() == nil && !s.spread(ctx) {
-		s.wait(ctx, s.observer.get().version, false)
+// awaitTurn applies Config.Spread and Config.Gate before an attempt to acquire the Lease. It returns
+// false if ctx ends first.
+func (s *standby) awaitTurn(ctx context.Context) bool {
+	for ctx.Err() == nil && !s.pauseRandomly(ctx) {
+		s.awaitChance(ctx, s.observer.get().version, false /* attemptFailed */)
 	}
 	return ctx.Err() == nil && (s.cfg.Gate == nil || s.cfg.Gate(ctx) == nil)
 }
 
-// spread waits for a random time of up to Config.Spread. It returns false if the watch reports
-// another holder, or if ctx ends.
-func (s *standby) spread(ctx context.Context) bool {
+// pauseRandomly waits for a random time of up to Config.Spread. It returns false if the watch
+// reports another holder, or if ctx ends.
+func (s *standby) pauseRandomly(ctx context.Context) bool {
 	if s.cfg.Spread <= 0 {
 		return true
 	}
 
-	waited := time.After(rand.N(s.cfg.Spread)) //nolint:gosec // Security does not depend on this number.
+	pauseEnded := time.After(rand.N(s.cfg.Spread)) //nolint:gosec // Security does not depend on this number.
 	for {
-		o := s.observer.get()
-		if o.watched && o.taken() {
+		observed := s.observer.get()
+		if observed.watched && observed.isTaken() {
 			return false
 		}
 		select {
 		case <-ctx.Done():
 			return false
-		case <-waited:
+		case <-pauseEnded:
 			return true
-		case <-o.changed:
+		case <-observed.changed:
 		}
 	}
 }
 
 // logHolder logs each new holder once.
-func (s *standby) logHolder(ctx context.Context, o observation) {
-	if o.heldByOther && s.loggedHolder != o.holder {
-		s.loggedHolder = o.holder
-		klog.FromContext(ctx).Info("Standing by", "lease", klog.KRef(s.cfg.Namespace, s.name), "holder", o.holder)
+func (s *standby) logHolder(ctx context.Context, observed observation) {
+	if observed.heldByOther && s.loggedHolder != observed.holder {
+		s.loggedHolder = observed.holder
+		klog.FromContext(ctx).Info("Standing by", "lease", klog.KRef(s.cfg.Namespace, s.name), "holder", observed.holder)
 	}
 }
 
-// wait returns when the Lease is free or expired, when it must be read again, or when ctx ends.
-// versionBefore is the version of the Lease before the last attempt to acquire it, and failed
-// reports whether that attempt ended with an error.
+// awaitChance returns when the Lease is free or expired, when it must be read again, or when ctx
+// ends. attemptedVersion is the version of the Lease from before the last attempt to acquire it, and
+// attemptFailed reports whether that attempt ended with an error.
 //
 // Returning too early is safe. tryAcquire reads the Lease again and writes it with its resource
-// version, so only one contender wins. But wait must neither sleep forever nor spin:
-//
-//   - While another process holds the Lease, each renewal counts as a change and extends the
-//     expiry. If the renewals stop, the expiry ends the wait, even if the watch has died unnoticed.
-//   - Without a watch, nothing reports a release, so the Lease is read once per retry period.
-//   - After a failed attempt, a Lease that was free or expired still is, which would end the wait
-//     immediately. So only the retry period ends it then, or a new version without another holder.
-func (s *standby) wait(ctx context.Context, versionBefore string, failed bool) {
-	retry := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
+// version, so only one contender wins.
+func (s *standby) awaitChance(ctx context.Context, attemptedVersion string, attemptFailed bool) {
+	retryTimer := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
 	for {
-		o := s.observer.get()
-		if !o.heldByOther && (o.version != versionBefore || o.seen && !failed) {
+		observed := s.observer.get()
+		if !observed.heldByOther && (observed.version != attemptedVersion || observed.seen && !attemptFailed) {
 			// The Lease is free or deleted, or its holder is this process or a dead predecessor.
+			// After a failed attempt, only a new version counts, or the attempts would spin.
 			return
 		}
-		s.logHolder(ctx, o)
+		s.logHolder(ctx, observed)
 
-		var retryDue, expired <-chan time.Time
-		if failed || !o.watched {
-			retryDue = retry
+		var retry, expired <-chan time.Time
+		if attemptFailed || !observed.watched {
+			// Retry a failed attempt after a pause. Without a watch, poll the Lease at the same rate.
+			retry = retryTimer
 		}
-		if o.heldByOther && !failed {
-			expired = time.After(time.Until(o.expires))
+		if observed.heldByOther && !attemptFailed {
+			// Each renewal extends the expiry. If the renewals stop, the expiry ends the wait, even if
+			// the watch has died unnoticed. A failed attempt disables this, because an expiry in the
+			// past would cause an immediate retry.
+			expired = time.After(time.Until(observed.expires))
 		}
 
 		select {
 		case <-ctx.Done():
 			return
-		case <-retryDue:
+		case <-retry:
 			return
 		case <-expired:
 			return
-		case <-o.changed:
+		case <-observed.changed:
 		}
 	}
 }
@@ -245,21 +249,21 @@ func (s *standby) watch(ctx context.Context) {
 // watchOnce watches the lease until the watch ends. The first event has the current lease.
 func (s *standby) watchOnce(ctx context.Context) error {
 	timeout := int64(watchSeconds + rand.IntN(watchSeconds)) //nolint:gosec // Security does not depend on this number.
-	w, err := s.cfg.Leases.Leases(s.cfg.Namespace).Watch(ctx, metav1.ListOptions{
+	watcher, err := s.cfg.Leases.Leases(s.cfg.Namespace).Watch(ctx, metav1.ListOptions{
 		FieldSelector:  fields.OneTermEqualSelector(metav1.ObjectNameField, s.name).String(),
 		TimeoutSeconds: &timeout,
 	})
 	if err != nil {
 		return fmt.Errorf("watch the lease: %w", err)
 	}
-	defer w.Stop()
+	defer watcher.Stop()
 
 	s.setWatched(true)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case event, ok := <-w.ResultChan():
+		case event, ok := <-watcher.ResultChan():
 			if !ok {
 				return nil
 			}
@@ -272,7 +276,7 @@ func (s *standby) watchOnce(ctx context.Context) error {
 
 // setWatched stores whether a watch is established.
 func (s *standby) setWatched(on bool) {
-	s.observer.change(func(o *observation) bool {
+	s.observer.update(func(o *observation) bool {
 		changed := o.watched != on
 		o.watched = on
 		return changed

@@ -30,16 +30,16 @@ const (
 // Run waits until it acquires the leader Lease, calls the function work once, and returns after
 // that function has returned. The function gets two contexts:
 //
-//   - stop ends when ctx ends, or with the cause ErrLeaseLost when the Lease is lost. No new work
+//   - stopCtx ends when ctx ends, or with the cause ErrLeaseLost when the Lease is lost. No new work
 //     may start after that.
-//   - work is for calls in flight. It ends DrainTimeout after ctx, or LeaseDuration − RenewDeadline
-//     after the Lease is lost. It never ends later than LeaseDuration after the last successful
-//     renewal was sent, because another process may lead from then on.
+//   - callsCtx is for calls in flight. It ends DrainTimeout after ctx, or LeaseDuration minus
+//     RenewDeadline after the Lease is lost. It never ends later than LeaseDuration after the last
+//     successful renewal was sent, because another process may lead from then on.
 //
 // Run renews the Lease until the function has returned, and then releases it. It returns the
 // function's error, joined with ErrLeaseLost if the Lease was lost. A panic of the function is
 // returned as an error. If ctx ends before Run has acquired the Lease, Run returns nil.
-func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) error) error {
+func (l *Leader) Run(ctx context.Context, work func(stopCtx, callsCtx context.Context) error) error {
 	// This message and the one for success are client-go's, because runbooks search for them.
 	klog.FromContext(ctx).Info("Attempting to acquire leader lease",
 		"lease", klog.KRef(l.cfg.Namespace, l.name), "identity", l.cfg.Identity)
@@ -52,12 +52,12 @@ func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) 
 
 	// A request in flight may acquire the Lease. Let it finish even after ctx has ended, so that
 	// the Lease can be released.
-	trying, cancel := loop.Drain(ctx, acquireGrace)
+	acquireCtx, cancel := loop.Drain(ctx, acquireGrace)
 	defer cancel()
 
-	for l.standby.mayTry(ctx) {
-		versionBefore := l.standby.observer.get().version
-		lease, err := l.tryAcquire(trying)
+	for l.standby.awaitTurn(ctx) {
+		attemptedVersion := l.standby.observer.get().version
+		lease, err := l.tryAcquire(acquireCtx)
 		if err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 			l.answered.Store(true)
 		}
@@ -65,14 +65,14 @@ func (l *Leader) Run(ctx context.Context, work func(stop, work context.Context) 
 			stopWatch()
 			return l.lead(ctx, lease, work)
 		}
-		l.standby.wait(ctx, versionBefore, err != nil)
+		l.standby.awaitChance(ctx, attemptedVersion, err != nil /* attemptFailed */)
 	}
 	return nil
 }
 
 // lead calls work, and renews the lease until it has returned.
 func (l *Leader) lead(
-	ctx context.Context, lease *coordinationv1.Lease, work func(stop, work context.Context) error,
+	ctx context.Context, lease *coordinationv1.Lease, work func(stopCtx, callsCtx context.Context) error,
 ) error {
 	logger := klog.FromContext(ctx)
 	if ctx.Err() != nil {
@@ -87,58 +87,59 @@ func (l *Leader) lead(
 	l.recordEvent(lease, "became leader")
 	defer l.recordEvent(lease, "stopped leading")
 
-	// stop and calls are the two contexts that Run describes.
-	stop, cancelStop := context.WithCancelCause(ctx)
+	// stopCtx and callsCtx are the two contexts that Run describes.
+	stopCtx, cancelStop := context.WithCancelCause(ctx)
 	defer cancelStop(context.Canceled)
-	draining, endDrain := loop.Drain(ctx, l.cfg.DrainTimeout)
+	drainCtx, endDrain := loop.Drain(ctx, l.cfg.DrainTimeout)
 	defer endDrain()
-	calls, cancelCalls := context.WithCancelCause(draining)
+	callsCtx, cancelCalls := context.WithCancelCause(drainCtx)
 	defer cancelCalls(context.Canceled)
 
 	// The renewals continue during a shutdown, until work has returned.
-	renewing, endRenewing := context.WithCancel(context.WithoutCancel(ctx))
+	renewCtx, endRenewing := context.WithCancel(context.WithoutCancel(ctx))
 	defer endRenewing()
-	loss := make(chan error, 1)
+	renewResult := make(chan error, 1)
 	go func() {
-		err := l.renew(renewing, lease)
+		err := l.renew(renewCtx, lease)
 		if err != nil {
-			grace := l.lose()
+			grace := l.markLost()
 			logger.Error(err, "No new work, waiting for calls in flight", "timeout", grace.Round(time.Millisecond))
 			cancelStop(err)
 			time.AfterFunc(grace, func() { cancelCalls(err) })
 		}
-		loss <- err
+		renewResult <- err
 	}()
 
 	result := make(chan error, 1)
-	go func() { result <- loop.Guard(calls, component, func() error { return work(stop, calls) }) }()
-	err, returned := waitFor(ctx, calls, result)
+	go func() { result <- loop.Guard(callsCtx, component, func() error { return work(stopCtx, callsCtx) }) }()
+	err, returned := awaitWork(ctx, callsCtx, result)
 
 	endRenewing()
-	lost := <-loss
-	if lost == nil && returned {
+	lostErr := <-renewResult
+	if lostErr == nil && returned {
 		l.release(ctx)
 	}
-	return errors.Join(lost, err)
+	return errors.Join(lostErr, err)
 }
 
-// waitFor returns the result of the leader's work. If the work is still running abandonAfter after
-// calls has ended, returned is false, and the Lease must not be released.
+// awaitWork returns the result of the leader's work. Once callsCtx has ended, it waits for at most
+// abandonAfter. If the work still runs then, returned is false, and the Lease must not be released.
 //
 //nolint:revive // The error is a value that the wait yields, so it comes before the flag.
-func waitFor(stop, calls context.Context, result <-chan error) (err error, returned bool) {
+func awaitWork(shutdownCtx, callsCtx context.Context, result <-chan error) (err error, returned bool) {
+	// The first wait differs from the second only in that it logs the start of a shutdown.
 	select {
 	case err := <-result:
 		return err, true
-	case <-stop.Done():
-		klog.FromContext(stop).Info("Draining")
-	case <-calls.Done():
+	case <-shutdownCtx.Done():
+		klog.FromContext(shutdownCtx).Info("Draining")
+	case <-callsCtx.Done():
 	}
 
 	select {
 	case err := <-result:
 		return err, true
-	case <-calls.Done():
+	case <-callsCtx.Done():
 	}
 
 	select {
@@ -152,20 +153,21 @@ func waitFor(stop, calls context.Context, result <-chan error) (err error, retur
 // tryAcquire acquires the Lease and returns it. It returns nil if another process holds the Lease.
 func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) {
 	lease, err := l.readToAcquire(ctx)
-	if err != nil || l.standby.observe(lease).taken() {
+	// observe also stores the Lease, so that the standby knows what to wait for.
+	if err != nil || l.standby.observe(lease).isTaken() {
 		return nil, err
 	}
 
-	before := predecessorsOf(lease, l.standby.observer.get().lastHeld, time.Now())
+	earlierHolders := predecessorsOf(lease, l.standby.observer.get().lastHeld, time.Now())
 	l.mu.Lock()
-	l.before = before
+	l.earlierHolders = earlierHolders
 	l.mu.Unlock()
-	return l.hold(ctx, lease)
+	return l.writeAsHolder(ctx, lease)
 }
 
-// hold writes the Lease with this process as its holder, and returns the result. lease is the
-// existing Lease, or nil if it has to be created.
-func (l *Leader) hold(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
+// writeAsHolder acquires or renews the Lease, and returns the result. lease is the existing Lease,
+// or nil if it has to be created.
+func (l *Leader) writeAsHolder(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	now := time.Now()
 	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: l.cfg.Namespace, Name: l.name}}
 	if lease != nil {
@@ -223,6 +225,7 @@ func (l *Leader) release(ctx context.Context) {
 			metav1.SetMetaDataAnnotation(&lease.ObjectMeta, wellknown.AnnLastHolder, l.cfg.Identity)
 			_, err = l.client.write(ctx, lease)
 		}
+
 		switch {
 		case err == nil:
 			logger.Info("Released the leader lease", "lease", klog.KRef(l.cfg.Namespace, l.name))
@@ -236,7 +239,7 @@ func (l *Leader) release(ctx context.Context) {
 }
 
 // recordEvent records an event on the lease, as client-go does.
-func (l *Leader) recordEvent(lease *coordinationv1.Lease, what string) {
+func (l *Leader) recordEvent(lease *coordinationv1.Lease, message string) {
 	if l.cfg.Events == nil {
 		return
 	}
@@ -244,5 +247,5 @@ func (l *Leader) recordEvent(lease *coordinationv1.Lease, what string) {
 		TypeMeta:   metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
 		ObjectMeta: lease.ObjectMeta,
 	}
-	l.cfg.Events.Eventf(subject, corev1.EventTypeNormal, "LeaderElection", "%s %s", l.cfg.Identity, what)
+	l.cfg.Events.Eventf(subject, corev1.EventTypeNormal, "LeaderElection", "%s %s", l.cfg.Identity, message)
 }

@@ -26,14 +26,16 @@ type Group struct {
 	stopping <-chan struct{}
 	// cause returns why the group's context has ended, or nil while the group is running.
 	cause func() error
-	// fail cancels the group's context.
-	fail  context.CancelCauseFunc
-	parts []*part
+	// cancel cancels the group's context.
+	cancel context.CancelCauseFunc
+	parts  []*part
 }
 
+// part is a goroutine that Group.Go has started.
 type part struct {
 	name string
 	stop context.CancelCauseFunc
+	// done is closed when the goroutine has returned.
 	done chan struct{}
 	// err is the part's failure, if any. It is written before done is closed.
 	err error
@@ -42,13 +44,13 @@ type part struct {
 // NewGroup returns a group and its context, which ends when ctx ends or a part fails. Use that
 // context for the steps between two calls of Go, such as waiting for caches.
 func NewGroup(ctx context.Context) (*Group, context.Context) {
-	stopping, fail := context.WithCancelCause(ctx)
+	groupCtx, cancel := context.WithCancelCause(ctx)
 	return &Group{
 		logger:   klog.FromContext(ctx),
-		stopping: stopping.Done(),
-		fail:     fail,
-		cause:    func() error { return context.Cause(stopping) },
-	}, stopping
+		stopping: groupCtx.Done(),
+		cancel:   cancel,
+		cause:    func() error { return context.Cause(groupCtx) },
+	}, groupCtx
 }
 
 // Go starts a part. The part's context has the values of ctx, but ends only when it is this part's
@@ -67,12 +69,14 @@ func (g *Group) Go(ctx context.Context, name string, run func(context.Context) e
 	go func() {
 		defer close(p.done)
 		err := loop.Guard(partCtx, name, func() error { return run(partCtx) })
-		stopped := partCtx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(partCtx)))
-		if err == nil || stopped {
+		// A part that returns its context's error after it was told to stop hasn't failed.
+		stoppedAsAsked := partCtx.Err() != nil &&
+			(errors.Is(err, context.Canceled) || errors.Is(err, context.Cause(partCtx)))
+		if err == nil || stoppedAsAsked {
 			return
 		}
 		p.err = fmt.Errorf("%s: %w", name, err)
-		g.fail(p.err)
+		g.cancel(p.err)
 	}()
 }
 
@@ -85,22 +89,22 @@ func (g *Group) Wait() error {
 }
 
 // Stop is like Wait, but stops the parts immediately. Use it when a step between two calls of Go
-// fails with err, which may be nil. If the group isn't stopping yet, err becomes the cause.
-// Otherwise, err is left out of the result if it merely follows from the cause, which is always
-// assumed after a signal.
+// fails with err, which may be nil. If the group isn't stopping yet, err becomes the cause. If the
+// group is already stopping, the result omits an err that is merely a consequence of that.
 func (g *Group) Stop(err error) error {
-	cause := g.cause()
+	earlierCause := g.cause()
 	switch {
-	case err == nil || cause == nil:
+	case err == nil || earlierCause == nil:
 		// There is no error, or no earlier cause from which it could follow.
-	case errors.Is(cause, ErrSignal):
+	case errors.Is(earlierCause, ErrSignal):
+		// After a signal, any error is assumed to be a consequence of the shutdown.
 		g.logger.V(2).Info("Start interrupted by a signal", "err", err)
 		err = nil
-	case errors.Is(err, context.Canceled), errors.Is(err, cause):
+	case errors.Is(err, context.Canceled), errors.Is(err, earlierCause):
 		err = nil
 	}
 
-	g.fail(err)
+	g.cancel(err) // This has no effect if the group is already stopping.
 	reason := g.cause()
 	g.logger.Info("Stopping", "reason", reason.Error())
 

@@ -63,10 +63,10 @@ type HTTP struct {
 	// mu guards the following fields.
 	mu      sync.Mutex
 	sources prometheus.Gatherers
-	// election is the health check of leader election, or nil if there is none.
-	election func() error
-	// ready holds the readiness checks by name.
-	ready map[string]func() error
+	// electionCheck is the health check of leader election, or nil if there is none.
+	electionCheck func() error
+	// readyChecks holds the readiness checks by name.
+	readyChecks map[string]func() error
 }
 
 // Listen binds the address and returns the server. Call Run to serve requests.
@@ -80,7 +80,7 @@ func Listen(ctx context.Context, cfg HTTPConfig) (*HTTP, error) {
 		cfg:            cfg,
 		listener:       listener,
 		handlerMetrics: prometheus.NewRegistry(),
-		ready:          map[string]func() error{},
+		readyChecks:    map[string]func() error{},
 	}, nil
 }
 
@@ -99,36 +99,36 @@ func (h *HTTP) AddMetrics(sources ...prometheus.Gatherer) {
 func (h *HTTP) AddReady(name string, check func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ready[name] = check
+	h.readyChecks[name] = check
 }
 
 // SetElection sets the check of /healthz/leader-election. Without a check it always reports success.
 func (h *HTTP) SetElection(check func() error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.election = check
+	h.electionCheck = check
 }
 
 // Run serves requests until ctx ends. Requests in flight then have one second to finish.
 func (h *HTTP) Run(ctx context.Context) error {
 	logger := klog.FromContext(ctx)
 	server := h.server(logger)
-	failed := make(chan error, 1)
-	go func() { failed <- loop.Guard(ctx, "http", func() error { return server.Serve(h.listener) }) }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- loop.Guard(ctx, "http", func() error { return server.Serve(h.listener) }) }()
 	logger.Info("Serving HTTP", "address", h.Addr(), "metrics", h.cfg.MetricsPath, "pprof", h.cfg.Pprof)
 
 	select {
-	case err := <-failed:
+	case err := <-serveErr:
 		return fmt.Errorf("serve HTTP on %s: %w", h.cfg.Address, err)
 	case <-ctx.Done():
 	}
 
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	if server.Shutdown(closing) != nil {
+	if server.Shutdown(shutdownCtx) != nil {
 		_ = server.Close()
 	}
-	if err := <-failed; !errors.Is(err, http.ErrServerClosed) {
+	if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve HTTP on %s: %w", h.cfg.Address, err)
 	}
 	return nil
@@ -148,16 +148,17 @@ func (h *HTTP) server(logger klog.Logger) *http.Server {
 
 func (h *HTTP) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc(healthPath, func(w http.ResponseWriter, _ *http.Request) { answer(w, http.StatusOK, "ok") })
+	mux.HandleFunc(healthPath, func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok") })
 	mux.HandleFunc(electionPath, h.serveElection)
 	mux.HandleFunc(readyPath, h.serveReady)
 	if h.cfg.Pprof {
-		for path, serve := range profiles {
-			mux.Handle(path, limited(path, bounded(serve)))
+		for pattern, serve := range profiles {
+			mux.Handle(pattern, limitConcurrency(pattern, limitDuration(serve)))
 		}
 	}
 	mux.Handle(h.cfg.MetricsPath,
-		promhttp.InstrumentMetricHandler(h.handlerMetrics, limited(h.cfg.MetricsPath, http.HandlerFunc(h.serveMetrics))))
+		promhttp.InstrumentMetricHandler(h.handlerMetrics,
+			limitConcurrency(h.cfg.MetricsPath, http.HandlerFunc(h.serveMetrics))))
 	return mux
 }
 
@@ -171,35 +172,35 @@ func (h *HTTP) serveMetrics(w http.ResponseWriter, r *http.Request) {
 
 func (h *HTTP) serveElection(w http.ResponseWriter, _ *http.Request) {
 	h.mu.Lock()
-	check := h.election
+	check := h.electionCheck
 	h.mu.Unlock()
 	if check != nil {
 		if err := check(); err != nil {
-			answer(w, http.StatusInternalServerError, err.Error())
+			writeText(w, http.StatusInternalServerError, err.Error())
 			return
 		}
 	}
-	answer(w, http.StatusOK, "ok")
+	writeText(w, http.StatusOK, "ok")
 }
 
 func (h *HTTP) serveReady(w http.ResponseWriter, _ *http.Request) {
 	h.mu.Lock()
-	checks := maps.Clone(h.ready)
+	checks := maps.Clone(h.readyChecks)
 	h.mu.Unlock()
 
-	var missing []string
+	var notReady []string
 	for name, check := range checks {
 		if err := check(); err != nil {
-			missing = append(missing, "not ready: "+name+": "+err.Error())
+			notReady = append(notReady, "not ready: "+name+": "+err.Error())
 		}
 	}
 
-	if len(missing) == 0 {
-		answer(w, http.StatusOK, "ok")
+	if len(notReady) == 0 {
+		writeText(w, http.StatusOK, "ok")
 		return
 	}
-	slices.Sort(missing)
-	answer(w, http.StatusServiceUnavailable, strings.Join(missing, "\n")+"\n")
+	slices.Sort(notReady)
+	writeText(w, http.StatusServiceUnavailable, strings.Join(notReady, "\n")+"\n")
 }
 
 // logWriter logs messages of http.Server.
@@ -228,14 +229,15 @@ func CheckAddress(address string) error {
 
 // CheckMetricsPath returns an error if name isn't valid as HTTPConfig.MetricsPath. The error's text
 // continues a sentence that begins with the path.
-func CheckMetricsPath(name string, pprof bool) error {
+func CheckMetricsPath(name string, servesProfiles bool) error {
 	_, isProfile := profiles[name]
 	switch {
 	case !strings.HasPrefix(name, "/"):
 		return errors.New(`must begin with "/"`)
-	case name == healthPath, name == electionPath, name == readyPath, pprof && isProfile:
+	case name == healthPath, name == electionPath, name == readyPath, servesProfiles && isProfile:
 		return errors.New("is already used by another endpoint of the same server")
-	case path.Clean(name) != name && path.Clean(name)+"/" != name, strings.ContainsAny(name, "{}?# \t\r\n"):
+	case path.Clean(name) != name && path.Clean(name)+"/" != name, // A trailing slash is allowed.
+		strings.ContainsAny(name, "{}?# \t\r\n"):
 		return errors.New("is not a clean path")
 	}
 	return nil
@@ -256,9 +258,9 @@ const (
 // even more. It is enough for two Prometheus servers with retries.
 const maxInFlight = 5
 
-// limited serves at most maxInFlight concurrent requests, and answers the others with 503. A client
-// that doesn't read its response counts until the write timeout. Health checks aren't limited.
-func limited(path string, next http.Handler) http.Handler {
+// limitConcurrency serves at most maxInFlight requests at once, and answers the others with 503. A
+// client that doesn't read its response counts until the write timeout. Health checks aren't limited.
+func limitConcurrency(pattern string, next http.Handler) http.Handler {
 	running := make(chan struct{}, maxInFlight)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -267,14 +269,14 @@ func limited(path string, next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		default:
 			w.Header().Set("Connection", "close")
-			answer(w, http.StatusServiceUnavailable,
-				fmt.Sprintf("%s serves %d requests at the same time, try again later\n", path, maxInFlight))
+			writeText(w, http.StatusServiceUnavailable,
+				fmt.Sprintf("%s serves %d requests at the same time, try again later\n", pattern, maxInFlight))
 		}
 	})
 }
 
-// bounded applies profileTimeout to a request, because net/http/pprof accepts any duration.
-func bounded(next http.HandlerFunc) http.Handler {
+// limitDuration applies profileTimeout to a request, because net/http/pprof accepts any duration.
+func limitDuration(next http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), profileTimeout)
 		defer cancel()
@@ -282,7 +284,7 @@ func bounded(next http.HandlerFunc) http.Handler {
 	})
 }
 
-func answer(w http.ResponseWriter, status int, body string) {
+func writeText(w http.ResponseWriter, status int, body string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

@@ -316,7 +316,7 @@ func TestProfilesAreLimited(t *testing.T) {
 func TestProfileTimeout(t *testing.T) {
 	t.Parallel()
 	var left time.Duration
-	bounded(func(_ http.ResponseWriter, r *http.Request) {
+	limitDuration(func(_ http.ResponseWriter, r *http.Request) {
 		deadline, _ := r.Context().Deadline()
 		left = time.Until(deadline)
 	}).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/debug/pprof/profile?seconds=3600", nil))
