@@ -14,8 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// call holds the request of a CSI DeleteVolume call, the values of its Secret and, later, its result.
-type call struct {
+// deleteCall holds a CSI DeleteVolume request, the values of its Secret and, later, its result.
+type deleteCall struct {
 	provisioning.Deletion
 	secrets map[string]string
 
@@ -24,25 +24,28 @@ type call struct {
 	err  error
 }
 
-// prepareCall plans the deletion. It reads the secret only if the driver is expected to be called.
-func (c *Controller) prepareCall(ctx context.Context, pv *corev1.PersistentVolume, expected guard.Action) (*call, error) {
-	d, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
+// prepareCall plans the deletion. It reads the Secret only if the action is Delete.
+func (c *Controller) prepareCall(
+	ctx context.Context, pv *corev1.PersistentVolume, action guard.Action,
+) (*deleteCall, error) {
+	deletion, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
 	if err != nil {
-		// If the request can't be built, no earlier process can have sent it either.
+		// If the request can't be built, no earlier process can have sent it either. Idle records
+		// that, so that no new PVC waits for this deletion.
 		c.deletions.Idle(pv.UID)
 		return nil, err
 	}
 
-	next := &call{Deletion: d}
-	if expected != guard.Delete {
-		return next, nil
+	call := &deleteCall{Deletion: deletion}
+	if action != guard.Delete {
+		return call, nil
 	}
-	return next, c.readSecret(ctx, next)
+	return call, c.readSecret(ctx, call)
 }
 
-// readSecret loads the Secret into the call. If the Secret is missing or forbidden, it only sets
-// call.Note, because many drivers can delete without it.
-func (c *Controller) readSecret(ctx context.Context, call *call) error {
+// readSecret loads the Secret into the call. A missing or forbidden Secret is no error, because many
+// drivers can delete without it. call.Note then says why the call has no Secret.
+func (c *Controller) readSecret(ctx context.Context, call *deleteCall) error {
 	logger := klog.FromContext(ctx)
 	if call.Note != "" {
 		logger.Info("Deleting without a secret", "reason", call.Note)
@@ -70,15 +73,16 @@ func (c *Controller) readSecret(ctx context.Context, call *call) error {
 	return nil
 }
 
-// checkResult tells the queue how the driver has responded, and returns the error of the call.
-func (c *Controller) checkResult(ctx context.Context, call *call) error {
+// observeResult passes the driver's response to the queue, warns of a missing Secret, and returns
+// call.err.
+func (c *Controller) observeResult(ctx context.Context, call *deleteCall) error {
 	if call.sent {
 		loop.ObserveCall(ctx, call.err)
 	}
 	switch {
 	case call.err == nil:
 		c.reportMissingSecret(ctx, call)
-	case call.sent && call.Note != "": // The missing secret is the likely cause.
+	case call.sent && call.Note != "": // The call had no Secret, which is the likely cause.
 		return fmt.Errorf("%w (%s)", call.err, call.Note)
 	}
 	return call.err
@@ -86,12 +90,12 @@ func (c *Controller) checkResult(ctx context.Context, call *call) error {
 
 // reportMissingSecret warns the administrator if a call has succeeded without its Secret. The SMB
 // driver, for example, then responds with OK and deletes nothing.
-func (c *Controller) reportMissingSecret(ctx context.Context, call *call) {
+func (c *Controller) reportMissingSecret(ctx context.Context, call *deleteCall) {
 	var detail string
 	switch {
 	case call.Secret != nil && call.Note != "":
 		detail = fmt.Sprintf(", which cannot be read: %s/%s", call.Secret.Namespace, call.Secret.Name)
-	case call.Warning != nil: // An earlier event has said why the secret isn't used.
+	case call.Warning != nil: // No detail is needed, because an event has said why the Secret isn't used.
 	default: // The call had its secret, or the volume isn't known to have one.
 		return
 	}

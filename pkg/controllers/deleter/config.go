@@ -42,5 +42,5 @@ type claimEvents interface {
 	OnClaimChange(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 }
 
-// Run finds claimEvents by a type assertion, which would fail silently without this check.
+// Run finds claimEvents by a type assertion. This check keeps that assertion from failing silently.
 var _ claimEvents = (*cluster.Informers)(nil)

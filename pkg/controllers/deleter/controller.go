@@ -44,10 +44,11 @@ type Controller struct {
 	driver       VolumeDriver
 	withMigrated func(ctx context.Context, migrated bool) context.Context
 	locks        *loop.Locks
-	deletions    *deletions.Tracker
-	workers      int
-	retryStart   time.Duration
-	retryMax     time.Duration
+	// deletions tells the provisioner which volumes the driver may be deleting.
+	deletions  *deletions.Tracker
+	workers    int
+	retryStart time.Duration
+	retryMax   time.Duration
 
 	events   *events.Recorder
 	observer shared.Observer
@@ -56,15 +57,17 @@ type Controller struct {
 
 	// startedAt is when Run began.
 	startedAt time.Time
-	// caughtUpAtStart reports that the PV cache had caught up with the API server by then.
+	// caughtUpAtStart reports that the PV cache had caught up with the API server when Run began.
 	caughtUpAtStart bool
 
 	// claimReads lets workers share a GET of a PVC, keyed by its namespace and name.
 	claimReads sharedread.Group[*corev1.PersistentVolumeClaim]
 
-	states      *states
+	states *states
+	// unprotected tracks the PVs that could vanish before their volume, because they lack the finalizer.
 	unprotected *unprotectedPVs
-	holders     guard.Holders
+	// holders speeds up the guards when many PVs have the same data.
+	holders guard.Holders
 	// queue holds the names of the PVs to delete.
 	queue *loop.Loop[string]
 }
@@ -115,12 +118,12 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 
-	waited, errWaited := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
+	observeQueueTime, errQueueTime := c.metrics.labels.QueueTime(cfg.Registerer, "volumes")
 	c.queue, errQueue = loop.New(loop.Config[string]{
 		Name: "volumes", Workers: cfg.Workers, Gate: c.afterRecords(cfg.Gate),
-		RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax, Flow: c.flowOf, Waited: waited,
+		RetryStart: cfg.RetryStart, RetryMax: cfg.RetryMax, Flow: c.flowOf, Waited: observeQueueTime,
 	})
-	if err := errors.Join(errWaited, errQueue); err != nil {
+	if err := errors.Join(errQueueTime, errQueue); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 
@@ -132,52 +135,52 @@ func New(cfg Config) (*Controller, error) {
 	return c, nil
 }
 
-// Run deletes volumes until stop is canceled. It then starts no new deletion, tries once more to
-// remove the PVs of deleted volumes, and returns when the running calls have finished or work is
-// canceled. It must be called only once.
-func (c *Controller) Run(stop, work context.Context) error {
+// Run deletes volumes until stopCtx is canceled. It then starts no new deletion, and tries once more
+// to remove the PVs of deleted volumes. It returns when the running calls have finished or workCtx
+// is canceled. It must be called only once.
+func (c *Controller) Run(stopCtx, workCtx context.Context) error {
 	c.deletions.Start()
 	c.startedAt = time.Now()
 	c.caughtUpAtStart = c.cache.CaughtUp(cluster.PVs)
 
 	_, errAttachment := c.informers.OnAttachment(c.onAttachment)
 	_, errPV := c.informers.OnPV(c.onPV)
-	// This must follow OnPV, so that the state kept for the PVs it reviews is freed when they go.
-	errClass := c.watchClasses(stop)
+	// watchClasses stores state for PVs, so it must follow OnPV, whose handler frees that state.
+	errClass := c.watchClasses(stopCtx)
 	var errClaim error
-	if claims, ok := c.informers.(claimEvents); ok {
-		_, errClaim = claims.OnClaimChange(c.onClaim)
+	if claimInformer, ok := c.informers.(claimEvents); ok {
+		_, errClaim = claimInformer.OnClaimChange(c.onClaim)
 	}
 	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
 		return fmt.Errorf("deleter: %w", err)
 	}
 
 	var workers sync.WaitGroup
-	workers.Go(func() { c.queue.Run(stop, work, c.sync) })
-	workers.Go(func() { c.protector.Run(stop) })
-	workers.Go(func() { c.pvFinalizers.Run(stop, c.retryDenied) })
+	workers.Go(func() { c.queue.Run(stopCtx, workCtx, c.sync) })
+	workers.Go(func() { c.protector.Run(stopCtx) })
+	workers.Go(func() { c.pvFinalizers.Run(stopCtx, c.retryDenied) })
 
-	<-stop.Done()
-	c.finishRemovals(work)
+	<-stopCtx.Done()
+	c.finishRemovals(workCtx)
 	workers.Wait()
-	for _, name := range c.unprotected.vanishedNames() { // No later process would know of them.
-		c.reportVanished(work, name)
+	for _, name := range c.unprotected.vanishedNames() { // No later process would know of these PVs.
+		c.reportVanished(workCtx, name)
 	}
-	c.logUnfinished(work)
+	c.logUnfinished(workCtx)
 	return nil
 }
 
 // afterRecords returns a gate that blocks the queue until the provisioner has read the Leases in
-// which earlier processes recorded their CreateVolume calls, because the driver may still be creating
-// or cloning a volume. If that read keeps failing, the provisioner logs it and gives up. In both
-// cases the gate goes on to next, which may be nil.
-func (c *Controller) afterRecords(next func(context.Context) error) func(context.Context) error {
+// which earlier processes recorded their CreateVolume calls. The driver may still be creating or
+// cloning a volume for one of those calls. If the read keeps failing, the provisioner logs that and
+// gives up. Either way, the gate then calls nextGate, which may be nil.
+func (c *Controller) afterRecords(nextGate func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		c.provisioner.AwaitRecords(ctx)
-		if next == nil || ctx.Err() != nil {
+		if nextGate == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
-		return next(ctx)
+		return nextGate(ctx)
 	}
 }
 
@@ -190,7 +193,6 @@ func (c *Controller) flowOf(name string) loop.Flow {
 	return loop.Flow{Class: pv.Spec.StorageClassName, Namespace: pv.Spec.ClaimRef.Namespace}
 }
 
-// forget drops all state of a deleted PersistentVolume.
 func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.queue.Forget(pv.Name)
 	c.protector.Forget(pv)
@@ -198,9 +200,9 @@ func (c *Controller) forget(pv *corev1.PersistentVolume) {
 	c.deletions.Forget(pv.UID)
 }
 
-// forgetDeleted calls forget if pv has left the cache. Its delete event may have arrived while a
+// forgetIfDeleted calls forget if pv has left the cache. Its delete event may have arrived while a
 // worker was updating its state.
-func (c *Controller) forgetDeleted(pv *corev1.PersistentVolume) {
+func (c *Controller) forgetIfDeleted(pv *corev1.PersistentVolume) {
 	if c.reader.CachedPV(pv) == nil {
 		c.forget(pv)
 	}

@@ -10,51 +10,52 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV), if the guards
-// (the checks in package guard) permit that for the live objects, as they have for the cached ones.
-func (c *Controller) deleteVolume(ctx context.Context, in *intent) loop.Result {
-	pv := in.pv
-	next, called := c.callIfConfirmed(ctx, in)
+// deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV). Before the
+// call, the guards (the checks in package guard) must also permit the deletion for the live objects.
+func (c *Controller) deleteVolume(ctx context.Context, prepared *preparedAttempt) loop.Result {
+	pv := prepared.pv
+	next, called := c.callIfConfirmed(ctx, prepared)
 	if !called {
 		return next
 	}
-	if err := c.checkResult(ctx, in.call); err != nil {
+	if err := c.observeResult(ctx, prepared.call); err != nil {
 		return c.handleVolumeError(ctx, pv, err)
 	}
 
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.volume = volumeDeleted })
-	c.unprotected.settle(pv.UID)
+	c.unprotected.markHandled(pv.UID)
 	c.observer.VolumeDeleted(pv.Spec.StorageClassName, pv.Spec.NodeAffinity)
-	return c.removeDeleted(ctx, pv, in.began)
+	return c.removePVAfterVolume(ctx, pv, prepared.began)
 }
 
-// callIfConfirmed is the only place where the deleter calls the driver. It does so if the live
-// objects permit the deletion too, and leaves the result in in.call. Otherwise, next ends the attempt.
-func (c *Controller) callIfConfirmed(ctx context.Context, in *intent) (next loop.Result, called bool) {
-	// The provisioner is told before the guards look at what it is doing. So at least one of the two
-	// sees the other, and no volume is given to a claim while it is being deleted.
-	call := in.call
-	c.deletions.Begin(in.pv.UID, in.cached.facts.Volume)
-	defer func() { c.deletions.End(in.pv.UID, call.sent, call.err) }()
+// callIfConfirmed is the only place where the deleter calls the driver. If the live objects permit the
+// call, its result goes into prepared.call. If no call is made, next is the result for the workqueue.
+func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAttempt) (next loop.Result, called bool) {
+	// Begin tells the provisioner of the deletion before the guards look at what it is creating. So
+	// at least one of the two sees the other, and no PVC gets a volume that is being deleted.
+	call := prepared.call
+	c.deletions.Begin(prepared.pv.UID, prepared.cached.facts.Volume)
+	defer func() { c.deletions.End(prepared.pv.UID, call.sent, call.err) }()
 
-	live := c.judgeLive(in.objects)
+	live := c.judgeLive(prepared.objects)
 	if live.Action != guard.Delete {
-		return c.spareVolume(ctx, in, live), false
+		return c.actWithoutDeleting(ctx, prepared, live), false
 	}
 
-	pv := in.objects.pv
+	// The mark is an annotation that keeps a recreated PVC from getting the volume back.
+	livePV := prepared.objects.pv
 	if live.facts.NeedsMark() {
 		var err error
-		pv, err = c.markDeletion(ctx, in.objects)
+		livePV, err = c.markDeletion(ctx, prepared.objects)
 		if err != nil {
-			return c.handleVolumeError(ctx, in.pv, err), false
+			return c.handleVolumeError(ctx, prepared.pv, err), false
 		}
 	}
-	cacheHasMark := c.awaitMark(ctx, pv)
+	cacheHasMark := c.awaitMark(ctx, livePV)
 	if !cacheHasMark {
-		return c.wait(ctx, in.pv, cacheLags), false
+		return c.handleWait(ctx, prepared.pv, cacheLags), false
 	}
-	if !c.cachesStillPermit(in.pv) { // The next attempt starts from what they show now.
+	if !c.cachesStillPermit(prepared.pv) { // The next attempt starts from what the caches show now.
 		return loop.RequeueAfter(0), false
 	}
 
@@ -69,24 +70,24 @@ func (c *Controller) cachesStillPermit(planned *corev1.PersistentVolume) bool {
 	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == guard.Delete
 }
 
-// spareVolume handles every pair of cached and live verdicts other than Delete and Delete. No case
-// deletes the volume. Keep and HandOver leave the data to a twin, which is another volume that has it.
-func (c *Controller) spareVolume(ctx context.Context, in *intent, live judgement) loop.Result {
-	isConfirmed := live.Action == in.cached.Action
-	// A live Keep without a warning means that a twin has Retain, which needs no confirmation.
+// actWithoutDeleting handles each case in which the cached or the live verdict is not Delete. Keep and
+// HandOver remove the PV and leave its data to a twin, which is another volume with the same data.
+func (c *Controller) actWithoutDeleting(ctx context.Context, prepared *preparedAttempt, live judgement) loop.Result {
+	isConfirmed := live.Action == prepared.cached.Action
+	// A live Keep without a warning means that a twin has Retain. The caches needn't confirm that.
 	mayKeep := isConfirmed || !live.Warns
 	switch {
 	case live.Action == guard.Ignore:
 		return loop.Done()
 	case live.Waits():
-		return c.wait(ctx, in.pv, live)
+		return c.handleWait(ctx, prepared.pv, live)
 	case live.Action == guard.Keep && mayKeep:
-		return c.keep(ctx, in.pv, live)
+		return c.keepForTwin(ctx, prepared.pv, live)
 	case live.Action == guard.HandOver && isConfirmed:
-		return c.handOver(ctx, in.pv, live)
+		return c.handOverToTwin(ctx, prepared.pv, live)
 	default:
-		// The cache is behind, so not all that the live verdict needs was read or announced. An unknown
-		// action ends up here too.
-		return c.retry(in.pv)
+		// The cache is behind. This attempt was prepared for the cached verdict, so it hasn't read
+		// or announced all that the live verdict needs. An unknown action ends up here too.
+		return c.retry(prepared.pv)
 	}
 }

@@ -18,8 +18,8 @@ import (
 type judgement struct {
 	guard.Verdict
 	facts guard.Facts
-	// live reports that the facts are from the API server, so that asking again costs requests.
-	live bool
+	// isLive reports that the facts are from the API server, so that checking again costs requests.
+	isLive bool
 	// cachedTwins are the other volumes with the same data, as the caches had them before any live read.
 	cachedTwins []*guard.Twin
 }
@@ -27,7 +27,7 @@ type judgement struct {
 // judgeCached judges v by the informer caches and the memory of this process. It sends no request.
 func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 	caches := c.cachesFor(v.PV)
-	j := c.judge(v, guard.Objects{
+	judged := c.judge(v, guard.Objects{
 		Settings:      c.settings,
 		Volume:        caches.Volume,
 		Sharing:       caches.Sharing,
@@ -39,15 +39,15 @@ func (c *Controller) judgeCached(v provisioning.Volume) judgement {
 		Complete:      c.addMemory,
 		Holders:       &c.holders,
 	})
-	j.cachedTwins = j.facts.Twins
-	return j
+	judged.cachedTwins = judged.facts.Twins
+	return judged
 }
 
-// judgeLive judges by the objects that readLive has read. For all others it asks the caches again,
-// which may have learned of an obstacle meanwhile. It sends no request.
+// judgeLive judges by the objects that readLive has read from the API server. All other objects come
+// from the caches, which may have changed since judgeCached. It sends no request.
 func (c *Controller) judgeLive(live *liveObjects) judgement {
 	caches := c.cachesFor(live.pv)
-	j := c.judge(live.volumeOf(live.pv), guard.Objects{
+	judged := c.judge(live.volumeOf(live.pv), guard.Objects{
 		Settings: c.settings,
 
 		// The twins, the PVC in claimRef and the attachments are live if readLive has read them.
@@ -64,44 +64,46 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 		Circumstances: c.circumstances,
 		Complete:      c.addMemory,
 	})
-	j.live = true
-	j.cachedTwins = live.cachedTwins
-	return j
+	judged.isLive = true
+	judged.cachedTwins = live.cachedTwins
+	return judged
 }
 
-func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (j judgement) {
-	j.facts, j.Verdict = objects.Judge(v, time.Now())
-	// A volume that was kept for a twin stays kept, even if that twin goes before the PV is removed.
+func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (judged judgement) {
+	judged.facts, judged.Verdict = objects.Judge(v, time.Now())
+	// If an earlier attempt has kept the volume for a twin, that twin still counts even if it is
+	// gone by now. A retry must not delete the data that was kept.
 	if twin := c.states.get(v.PV.UID).keptFor; twin != nil {
-		j.facts.Twins = append(j.facts.Twins, twin)
-		j.Verdict = guard.Judge(j.facts)
+		judged.facts.Twins = append(judged.facts.Twins, twin)
+		judged.Verdict = guard.Judge(judged.facts)
 	}
-	return j
+	return judged
 }
 
 // addMemory adds what only this process knows to the facts about a volume or one of its twins.
 func (c *Controller) addMemory(facts *guard.Facts) {
 	pv := facts.Volume.PV
-	progress := c.states.get(pv.UID)
+	pvState := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
 		c.protector.AddDelay(facts)
 		facts.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
 		facts.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.ReleasedAt(pv).Add(facts.Postponement))
 	}
 
-	// This comes last. All memory of pv is dropped when it leaves the cache, so what was read above is
-	// complete only if the cache still has pv.
-	facts.Leaving = progress.volume != volumeExists || progress.keptFor != nil || c.reader.CachedPV(pv) == nil
+	// The cache is checked last. All memory of pv is dropped when pv leaves the cache, so the values
+	// above are complete only if the cache still has pv.
+	facts.Leaving = pvState.volume != volumeExists || // The volume is deleted, or left to a twin.
+		pvState.keptFor != nil ||
+		c.reader.CachedPV(pv) == nil
 }
 
-// circumstances returns what the provisioner knows about a pending claim.
 func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.Circumstances {
 	return c.provisioner.Circumstances(claim.UID)
 }
 
-// cachedObjects are the caches, with methods that leave out the claim of the volume being judged.
-// The cache of claims often learns of a deletion later than the cache of PVs learns of the release,
-// so only the API server is asked whether that claim still exists.
+// cachedObjects are the caches, with methods that leave out the PVC of the volume being judged. The
+// PVC cache often still has that PVC when the PV cache already shows the release. So only the API
+// server is asked whether the PVC still exists.
 type cachedObjects struct {
 	guard.Objects
 	provisioner provisioner
@@ -123,11 +125,13 @@ func (o *cachedObjects) otherClaim(namespace, name string) *corev1.PersistentVol
 	return nil
 }
 
+// othersAsking returns the other unbound PVCs that name the PV in volumeName.
 func (o *cachedObjects) othersAsking(pvName string) []*corev1.PersistentVolumeClaim {
 	return slices.DeleteFunc(o.Asking(pvName), o.isOwn)
 }
 
+// othersUpcoming returns the volumes of other PVCs that have no PV yet, and may have the data of v.
 func (o *cachedObjects) othersUpcoming(v provisioning.Volume) []provisioning.Volume {
-	isSaved := func(other provisioning.Volume) bool { return other.PV != nil }
-	return slices.DeleteFunc(o.provisioner.UpcomingVolumes(v, o.ownClaim), isSaved)
+	hasPV := func(other provisioning.Volume) bool { return other.PV != nil }
+	return slices.DeleteFunc(o.provisioner.UpcomingVolumes(v, o.ownClaim), hasPV)
 }

@@ -22,20 +22,21 @@ import (
 // This file rereads objects from the API server right before a volume or its PersistentVolume (PV) is
 // deleted, because the informer caches may be stale.
 
-// errChanged ends an attempt without a failure. The watch event of the change starts the next attempt,
-// if one is needed.
+// errChanged ends an attempt without a failure. The informer event for the change starts the next
+// attempt, if one is needed.
 var errChanged = outcome.With(outcome.NotOurs, errors.New("the PersistentVolume has changed or is gone"))
 
 // liveObjects are the objects that were read for one deletion. A nil object doesn't exist.
 type liveObjects struct {
-	// reader reads them, and its caches stand in for the objects that were not read.
+	// reader sends the requests. Its caches supply the objects that were not read.
 	reader *lookup.Reader
 
 	pv    *corev1.PersistentVolume
 	class *storagev1.StorageClass
+
 	// twins are the other PVs with the same handle or directory, by name.
 	twins map[string]*corev1.PersistentVolume
-	// onlyTwins reports that sharing must not add further twins from the cache.
+	// onlyTwins reports that only the twins that were read count, and not the others in the cache.
 	onlyTwins bool
 	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
 	// cachedTwins are the twins as the caches had them before these reads.
@@ -44,8 +45,9 @@ type liveObjects struct {
 	attachments map[string]*storagev1.VolumeAttachment
 }
 
-// readLive reads the objects that the cached verdict depends on. The twins and the attachments may
-// take long, so they are read before pv. Only readSuccessor, which needs the live PVC, comes after it.
+// readLive reads the objects that the cached verdict depends on. Reading the twins and the
+// attachments may take long, so pv is read after them, and is as fresh as possible. Only
+// readSuccessor comes later, because it needs the live PVC.
 func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (*liveObjects, error) {
 	live := &liveObjects{
 		reader:      c.reader,
@@ -67,6 +69,7 @@ func (c *Controller) readLive(ctx context.Context, pv *corev1.PersistentVolume, 
 	return live, live.readSuccessor(ctx, cached)
 }
 
+// readAttachment stores a VolumeAttachment of pv in live.attachments, if pv has one.
 func (live *liveObjects) readAttachment(ctx context.Context, pv *corev1.PersistentVolume) error {
 	err := live.reader.CheckDetachedLive(ctx, pv)
 	if attached, ok := errors.AsType[*lookup.AttachedError](err); ok {
@@ -80,47 +83,49 @@ func (live *liveObjects) readAttachment(ctx context.Context, pv *corev1.Persiste
 // longer asks for the same deletion.
 func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *corev1.PersistentVolume) error {
 	var errClaim, errClass, errPV error
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		errClaim = loop.Guard(ctx, "volumes", func() (err error) {
+	var reads sync.WaitGroup
+	reads.Go(func() {
+		errClaim = loop.Guard(ctx, "volumes", func() (err error) { // loop.Guard turns a panic into an error.
 			live.claims[guard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)
 			return err
 		})
 	})
-	reading.Go(func() {
+	reads.Go(func() {
 		errClass = loop.Guard(ctx, "volumes", func() (err error) {
 			live.class, err = c.protector.LiveClass(ctx, pv)
 			return err
 		})
 	})
 	live.pv, errPV = c.reader.LivePV(ctx, pv)
-	reading.Wait()
+	reads.Wait()
 
 	switch {
 	case errPV != nil:
 		return errPV
 	case !c.sameDeletion(pv, live.pv), !c.sameDeletion(pv, c.reader.CachedPV(pv)):
-		// The cache can be newer than live.pv, because the other reads may have taken longer.
+		// The cached PV is checked too. It can be newer than live.pv if the other reads took longer.
 		return errChanged
 	case errClass != nil:
 		return fmt.Errorf("read whether the StorageClass has a delete delay: %w", errClass)
 	}
-	c.protector.RememberClass(pv, live.class)
+
+	c.protector.RememberClass(pv, live.class) // Its delay then counts even if the class is deleted.
 	return errClaim
 }
 
 // sameDeletion reports whether a newer version of a PV still asks for the deletion that was planned.
-// now is nil if the PV is gone.
-func (c *Controller) sameDeletion(planned, now *corev1.PersistentVolume) bool {
-	if now == nil || !c.settings.OursPV(now) || !volume.ShouldDelete(now) {
+// current is nil if the PV is gone.
+func (c *Controller) sameDeletion(planned, current *corev1.PersistentVolume) bool {
+	if current == nil || !c.settings.OursPV(current) || !volume.ShouldDelete(current) {
 		return false
 	}
-	sameClaim := planned.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID && guard.ClaimOf(planned) == guard.ClaimOf(now)
-	sameClass := storagehelpers.GetPersistentVolumeClass(planned) == storagehelpers.GetPersistentVolumeClass(now)
-	return sameClaim && sameClass && c.reader.HandleOf(now) == c.reader.HandleOf(planned)
+	sameClaim := planned.Spec.ClaimRef.UID == current.Spec.ClaimRef.UID && guard.ClaimOf(planned) == guard.ClaimOf(current)
+	sameClass := storagehelpers.GetPersistentVolumeClass(planned) == storagehelpers.GetPersistentVolumeClass(current)
+	return sameClaim && sameClass && c.reader.HandleOf(current) == c.reader.HandleOf(planned)
 }
 
-// volumeOf returns the volume of pv. It has the live class if pv names the class that was read.
+// volumeOf returns the volume of pv, which may be a twin. If pv names the StorageClass that was
+// read, the volume has the live class instead of the cached one.
 func (live *liveObjects) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
 	v := live.reader.VolumeOf(pv)
 	if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {

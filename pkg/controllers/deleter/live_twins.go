@@ -14,27 +14,29 @@ import (
 // readTwins reads the twins of a released volume from the API server. Twins are the other
 // PersistentVolumes (PVs) with the same handle or directory, and most volumes have none.
 func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
-	// If the verdict rests on one twin, no other is read, because thousands may share a directory.
+	// If the verdict rests on one twin, only that twin is read, because thousands may share a directory.
 	live.onlyTwins = cached.Twin != nil
 	if live.onlyTwins {
 		return live.readTwin(ctx, cached.Twin.Name)
 	}
 
-	current, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
+	// Collect the twins that the cached verdict has seen, and those that exist now.
+	candidates, err := c.reader.CurrentSharing(ctx, cached.facts.Sought())
 	if err != nil {
 		return err
 	}
 	for _, twin := range cached.facts.Twins {
-		current = append(current, twin.Volume)
+		candidates = append(candidates, twin.Volume)
 	}
-	for _, twin := range current {
+	for _, twin := range candidates {
 		if twin.PV != nil && twin.Name != cached.facts.Volume.Name {
 			live.twins[twin.Name] = twin.PV
 		}
 	}
 
 	if len(live.twins) >= guard.Crowd {
-		// If each of so many twins read all the others, their deletions would take too long.
+		// With this many twins, reading all of them for each deletion would take too long. The
+		// versions that were just collected are used instead.
 		return c.readUncachedClaims(ctx, live)
 	}
 	for name := range live.twins {
@@ -45,7 +47,8 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 	return nil
 }
 
-// readTwin reads the PV of that name and, if it is to be deleted too, its PVC and its attachment.
+// readTwin reads the PV of that name. If the PV is to be deleted too, it also reads its PVC and
+// attachment.
 func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	twin, err := live.reader.LivePVNamed(ctx, name)
 	live.twins[name] = twin
@@ -58,8 +61,9 @@ func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	return live.readAttachment(ctx, twin)
 }
 
-// readSuccessor reads the uncached PV of a new PVC that has the name of the deleted one, if the volume
-// has a directory. Another process may give that to the new PVC faster than the watch reports it.
+// readSuccessor looks for a twin that the cache doesn't have yet. If the deleted PVC was recreated,
+// another process may have given the same directory to the new PVC, faster than the watch reports
+// the new PV. So if the volume has a directory and the new PVC's PV isn't cached, that PV is read.
 func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) error {
 	successor := live.claims[guard.ClaimOf(live.pv)]
 	isBound := successor != nil && successor.Spec.VolumeName != ""
@@ -70,28 +74,29 @@ func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) er
 }
 
 // sharing returns the twins of v that were read and, unless onlyTwins is set, the other cached ones.
-func (live *liveObjects) sharing(v provisioning.Volume) (sharing []provisioning.Volume) {
+func (live *liveObjects) sharing(v provisioning.Volume) (twins []provisioning.Volume) {
 	if !live.onlyTwins {
-		sharing = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {
+		twins = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {
 			_, wasRead := live.twins[twin.Name]
 			return wasRead
 		})
 	}
+
 	for _, pv := range live.twins {
 		if pv == nil || !live.reader.MayShareData(pv) {
 			continue
 		}
 		if twin := live.volumeOf(pv); v.SharesData(twin) {
-			sharing = append(sharing, twin)
+			twins = append(twins, twin)
 		}
 	}
-	return sharing
+	return twins
 }
 
-// readUncachedClaims reads the PVCs of released twins that the cache lacks. With --node-deployment,
-// the cache may have dropped a Bound PVC, which still protects its twin and therefore the data.
+// readUncachedClaims reads the PVCs of released twins if the cache lacks them. With --node-deployment,
+// the cache may have dropped a Bound PVC. That PVC still protects its twin, and therefore the data.
 func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) error {
-	if c.reader.Node == "" {
+	if c.reader.Node == "" { // Without --node-deployment, the cache drops no PVC.
 		return nil
 	}
 	for _, twin := range live.twins {
@@ -106,16 +111,18 @@ func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) 
 		if err != nil {
 			return err
 		}
-		if claim != nil { // Otherwise the cache decides, because it may get a new PVC at any time.
+		// A missing PVC isn't stored. The guards then ask the cache, which may get a new PVC at any time.
+		if claim != nil {
 			live.claims[name] = claim
 		}
 	}
 	return nil
 }
 
-// readClaimUnlessGone returns the PVC that a twin names, or nil if that has been found to be gone.
-// The cache stores every new PVC that a cached local PV names. One read is therefore enough, provided
-// that the cache had this version of the twin before the read, and still has it.
+// readClaimUnlessGone reads the PVC that a twin names, and returns nil if there is none. It
+// remembers a missing PVC, and doesn't read it again. That is safe because the cache stores every
+// new PVC that a cached PV of this node names. It requires that the cache had this version of the
+// twin before the first read, and still has it.
 func (c *Controller) readClaimUnlessGone(
 	ctx context.Context, twin *corev1.PersistentVolume,
 ) (*corev1.PersistentVolumeClaim, error) {
@@ -123,13 +130,13 @@ func (c *Controller) readClaimUnlessGone(
 	cached := c.reader.CachedPV(twin)
 	isCached := cached != nil && version != "" && cached.ResourceVersion == version
 	if isCached && c.states.get(twin.UID).unclaimedVersion == version {
-		return nil, nil //nolint:nilnil // There is none.
+		return nil, nil //nolint:nilnil // An earlier read has found no PVC.
 	}
 
 	claim, err := c.reader.Claimant(ctx, twin)
 	if isCached && err == nil && claim == nil {
 		c.states.update(twin.UID, twin.Name, func(s *state) { s.unclaimedVersion = version })
-		c.forgetDeleted(twin)
+		c.forgetIfDeleted(twin)
 	}
 	return claim, err
 }

@@ -19,15 +19,17 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
-// A recreated PVC may get its released PersistentVolume (PV) back. If the class rebinds or the volume
-// has had a delete delay, the deleter therefore marks the PV with the annotation deletion-begun
-// before DeleteVolume, and waits until its cache shows the mark.
+// A recreated PVC may get its released PersistentVolume (PV) back (rebinding), but not once the deletion
+// has begun. So if the class rebinds or the volume has had a delete delay, the deleter marks the PV with
+// the annotation deletion-begun before DeleteVolume, and waits until its cache shows the mark.
 
-// markPatience is how long a worker waits for the cache to show a mark. After that, its live objects
-// are too old, and the watch's event starts a new attempt. It is short, because a lagging cache that
-// reaches the mark can still lack later changes. Another sidecar may have finished the deletion and
-// given the directory to a new PVC, whose files a second call would erase.
-const markPatience = 200 * time.Millisecond
+// markTimeout is how long a worker waits for the cache to show a mark. After that, the objects that
+// the worker has read are too old, and the informer event for the mark starts a new attempt.
+//
+// The timeout is short, because a lagging cache that reaches the mark can still lack later changes.
+// Another sidecar may have finished the deletion and given the directory to a new PVC. A second
+// DeleteVolume call would erase the files of that PVC.
+const markTimeout = 200 * time.Millisecond
 
 // cacheLags is the verdict while the cache doesn't show the mark yet.
 var cacheLags = judgement{
@@ -37,15 +39,17 @@ var cacheLags = judgement{
 		Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
 			"because a new PersistentVolume might use the volume"),
 	},
-	live: true,
+	isLive: true,
 }
 
-// markDeletion marks the version of the PV that the guards have judged, so that no process gives the
-// volume to a PVC from now on. It returns errOtherVersion if one may have done so already. Otherwise
-// it returns the newest known version, which lacks the mark if a webhook has removed that.
+// markDeletion marks the PV, so that no process gives the volume to a PVC from now on. It marks only
+// the version that the guards have judged. If the PV has changed, a PVC may already have it, and the
+// error is errOtherVersion. The returned PV is the newest known version. It lacks the mark if a
+// webhook has removed the mark, or if a harmless refusal has prevented it.
 func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*corev1.PersistentVolume, error) {
-	ctx, cancel := loop.UntilStop(ctx, 0)
+	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
 	defer cancel()
+
 	marked, err := pvpatch.Apply(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))
 	switch {
 	case err == nil:
@@ -56,8 +60,9 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 		return nil, errChanged
 	}
 
-	// If the sidecar may not patch PVs, it can't give the volume to a PVC either. But an admission
-	// policy may refuse just the mark, also with a 403. That is harmless only without rebinding.
+	// The volume may be deleted without the mark in two cases. If RBAC forbids the sidecar to patch
+	// PVs, the sidecar can't rebind the volume either. And if an admission policy refuses just the
+	// mark, which can also be a 403, that is harmless as long as the class doesn't rebind.
 	lacksPermission := pvpatch.LacksPermission(ctx, c.pvAccess, err)
 	isHarmless := apierr.Refused(err) && !rebind.Enabled(judged.class)
 	if !lacksPermission && !isHarmless {
@@ -67,21 +72,21 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 	return judged.pv, nil
 }
 
-// awaitMark waits briefly until the cache has reached the mark of live, if that has one, and reports
-// whether it has. The cache then has every older PersistentVolume too, so a lagging watch can't hide
-// one that has imported the volume during its delay.
-func (c *Controller) awaitMark(ctx context.Context, live *corev1.PersistentVolume) bool {
-	if !rebind.DeletionBegun(live) {
+// awaitMark waits up to markTimeout until the cache shows the mark on livePV. It returns false after
+// a timeout, and true at once if livePV has no mark. A cache that shows the mark also has every
+// older PV. So a lagging watch can't hide a PV that has imported the volume during the delete delay.
+func (c *Controller) awaitMark(ctx context.Context, livePV *corev1.PersistentVolume) bool {
+	if !rebind.DeletionBegun(livePV) {
 		return true
 	}
 
 	changed := make(chan struct{}, 1)
-	c.states.update(live.UID, live.Name, func(s *state) { s.changed = changed })
-	defer c.states.update(live.UID, live.Name, func(s *state) { s.changed = nil })
+	c.states.update(livePV.UID, livePV.Name, func(s *state) { s.pvChanged = changed })
+	defer c.states.update(livePV.UID, livePV.Name, func(s *state) { s.pvChanged = nil })
 
-	ctx, cancel := context.WithTimeout(ctx, markPatience)
+	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	for isBeforeMark(c.reader.CachedPV(live), live) {
+	for isBeforeMark(c.reader.CachedPV(livePV), livePV) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -102,9 +107,9 @@ func isBeforeMark(cached, marked *corev1.PersistentVolume) bool {
 }
 
 // notifyWorker wakes the worker that is in awaitMark for the PersistentVolume, if there is one.
-func (c *Controller) notifyWorker(pv types.UID) {
+func (c *Controller) notifyWorker(pvUID types.UID) {
 	select {
-	case c.states.get(pv).changed <- struct{}{}:
-	default:
+	case c.states.get(pvUID).pvChanged <- struct{}{}:
+	default: // No worker waits, or it has already been signaled.
 	}
 }

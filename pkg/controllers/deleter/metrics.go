@@ -20,14 +20,14 @@ type metrics struct {
 	labels *series.Bounds
 }
 
-// newMetrics registers the metrics. classesOf lists the class of each PV that is failing, or delayed.
+// newMetrics registers the metrics, unless registerer is nil. classesOf and countPolled feed the gauges.
 func newMetrics(
-	registerer prometheus.Registerer, class func(string) *storagev1.StorageClass, classesOf func(standing) []string,
-	countPolled func() float64,
+	registerer prometheus.Registerer, getClass func(string) *storagev1.StorageClass,
+	classesOf func(gaugeStatus) []string, countPolled func() float64,
 ) (*metrics, error) {
 	m := &metrics{Metrics: libmetrics.New("controller")}
 	m.labels = series.New(series.Config{
-		ClassExists: func(name string) bool { return class(name) != nil },
+		ClassExists: func(name string) bool { return getClass(name) != nil },
 		// A deletion is counted after its PV is gone, and possibly its class too. The series of such a
 		// class are kept, because only administrators create classes, so there are few.
 		ObjectExists: func(types.UID) bool { return true },
@@ -57,13 +57,15 @@ func newMetrics(
 	)
 }
 
-func (c *Controller) setStanding(pv *corev1.PersistentVolume, to standing) {
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.standing = to })
+func (c *Controller) setGaugeStatus(pv *corev1.PersistentVolume, status gaugeStatus) {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.gaugeStatus = status })
 }
 
-// classesOf returns the class of each released PV that has this standing and isn't removed yet.
-func (c *Controller) classesOf(want standing) (classes []string) {
-	for _, name := range c.states.where(func(s state) bool { return s.standing == want && s.object != finalizerRemoved }) {
+// classesOf returns the class of each released PV that has this status and isn't removed yet.
+func (c *Controller) classesOf(want gaugeStatus) (classes []string) {
+	for _, name := range c.states.where(func(s state) bool {
+		return s.gaugeStatus == want && s.object != finalizerRemoved
+	}) {
 		if pv := c.cache.PV(name); pv != nil && volume.ShouldDelete(pv) {
 			classes = append(classes, pv.Spec.StorageClassName)
 		}

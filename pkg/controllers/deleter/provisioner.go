@@ -14,8 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// provisioner is everything that the deleter asks of the controller that creates volumes. It comes
-// in parts only because a released interface can't gain methods.
+// provisioner is everything that the deleter asks of the controller that creates volumes. It
+// consists of several interfaces only because a published interface can't gain methods.
 type provisioner interface {
 	Creations
 	Operations
@@ -44,16 +44,16 @@ type Operations interface {
 	UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume
 	// VolumeEnded is OperationEnded for the operation of the claim that has this volume name.
 	VolumeEnded(claim types.UID, volumeName string) bool
-	// Retain returns an error while a Lease may have an operation that would delete the volume of pv.
+	// Retain returns an error while a Lease may record an operation that would delete the volume of pv.
 	Retain(pv *corev1.PersistentVolume) error
 	// ReportPV tells the administrator to look for the volume of pv.
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
 
-// provisionerOf adds fallbacks for the optional interfaces that cfg.Creations lacks. Our provisioner
-// has them all, but that of an embedding program may be older than some of them.
+// provisionerOf adds fallbacks for the optional interfaces that cfg.Creations lacks. This module's
+// provisioner implements them all, but a program that embeds the deleter may pass an older one.
 func provisionerOf(cfg Config) provisioner {
-	plain := plainCreations{cfg.Creations, cfg.Events}
+	fallback := fallbackCreations{cfg.Creations, cfg.Events}
 	return struct {
 		Creations
 		Operations
@@ -61,9 +61,9 @@ func provisionerOf(cfg Config) provisioner {
 		optional.Rebinder
 	}{
 		Creations:       cfg.Creations,
-		Operations:      partOf[Operations](cfg.Creations, plain),
-		CloneOperations: partOf[optional.CloneOperations](cfg.Creations, plain),
-		Rebinder:        partOf[optional.Rebinder](cfg.Creations, plain),
+		Operations:      partOf[Operations](cfg.Creations, fallback),
+		CloneOperations: partOf[optional.CloneOperations](cfg.Creations, fallback),
+		Rebinder:        partOf[optional.Rebinder](cfg.Creations, fallback),
 	}
 }
 
@@ -75,24 +75,24 @@ func partOf[Part any](creations Creations, fallback Part) Part {
 	return fallback
 }
 
-// plainCreations stands in for the parts of provisioner that a Creations lacks.
-type plainCreations struct {
+// fallbackCreations stands in for the parts of provisioner that a Creations lacks.
+type fallbackCreations struct {
 	creations Creations
 	events    *events.Recorder
 }
 
-func (p plainCreations) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
+func (p fallbackCreations) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
 	if name := p.creations.UnsavedPV(v.Handle, claim); name != "" {
 		return []provisioning.Volume{{Name: name, Handle: v.Handle}}
 	}
 	return nil
 }
 
-func (p plainCreations) VolumeEnded(claim types.UID, _ string) bool {
+func (p fallbackCreations) VolumeEnded(claim types.UID, _ string) bool {
 	return p.creations.OperationEnded(claim)
 }
 
-func (p plainCreations) Retain(pv *corev1.PersistentVolume) error {
+func (p fallbackCreations) Retain(pv *corev1.PersistentVolume) error {
 	if records, ok := p.creations.(interface {
 		Retain(pv *corev1.PersistentVolume) error
 	}); ok {
@@ -101,16 +101,16 @@ func (p plainCreations) Retain(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-func (p plainCreations) ReportPV(
+func (p fallbackCreations) ReportPV(
 	_ context.Context, pv *corev1.PersistentVolume, _ provisioning.ReportReason, event provisioning.Event,
 ) {
 	p.events.Record(pv, event)
 }
 
-func (plainCreations) AwaitRecords(context.Context) {}
+func (fallbackCreations) AwaitRecords(context.Context) {}
 
-func (plainCreations) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
+func (fallbackCreations) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
 
-// Circumstances returns the zero value, with which a pending PVC keeps its earlier volume from being
-// deleted in more cases, never in fewer.
-func (plainCreations) Circumstances(types.UID) rebind.Circumstances { return rebind.Circumstances{} }
+// Circumstances returns the zero value, which is the safe answer. With it, a pending PVC protects
+// its earlier volume from deletion in more cases, and never in fewer.
+func (fallbackCreations) Circumstances(types.UID) rebind.Circumstances { return rebind.Circumstances{} }

@@ -18,7 +18,7 @@ import (
 )
 
 // removalGrace is how long a shutdown waits for the removal of a PersistentVolume (PV) from the API
-// server. It is short, because the next process can finish that.
+// server. It is short, because the next process can finish the removal.
 const removalGrace = 5 * time.Second
 
 // anyVersion is the resource version that makes removePV unconditional.
@@ -27,13 +27,14 @@ const anyVersion = ""
 // errOtherVersion means that a write was rejected because the PV has changed since it was checked.
 var errOtherVersion = errors.New("it has changed since it was checked")
 
-// removeDeleted removes the PersistentVolume of a deleted volume. start is when the attempt began.
-func (c *Controller) removeDeleted(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
-	removing, cancel := loop.UntilStop(ctx, removalGrace)
+// removePVAfterVolume removes the PersistentVolume of a deleted volume. start is when the attempt began.
+func (c *Controller) removePVAfterVolume(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
+	removeCtx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
-	if err := c.removePV(removing, pv, anyVersion); err != nil {
+	if err := c.removePV(removeCtx, pv, anyVersion); err != nil {
 		return c.handlePVError(ctx, pv, err)
 	}
+
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = finalizerRemoved })
 	c.metrics.deleted(pv, time.Since(start))
 	klog.FromContext(ctx).Info("Deleted volume and PersistentVolume")
@@ -51,11 +52,12 @@ func (c *Controller) removePV(ctx context.Context, pv *corev1.PersistentVolume, 
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.object = objectDeleted })
 
 	if !slices.Contains(pv.Finalizers, wellknown.FinalizerPV) {
-		if c.pvFinalizers.Denied() {
+		if c.pvFinalizers.Denied() { // The sidecar has no permission to write finalizers.
 			return nil
 		}
-		// This process or another node's sidecar may have added the finalizer since pv was cached. Nobody
-		// can add it now, because the API server rejects new finalizers on a Terminating object.
+		// This process or another node's sidecar may have added the finalizer since pv was cached.
+		// One read is enough to find out, because the API server rejects new finalizers on a
+		// Terminating object.
 		live, err := c.reader.LivePV(ctx, pv)
 		if err != nil || live == nil || !slices.Contains(live.Finalizers, wellknown.FinalizerPV) {
 			return err
@@ -77,12 +79,12 @@ func (c *Controller) deletePV(ctx context.Context, pv *corev1.PersistentVolume, 
 	})
 
 	if apierrors.IsConflict(err) {
-		// The UID or the resource version differs, or an admission webhook has denied the request.
+		// Either a precondition has failed, or an admission webhook has denied the request.
 		live, readErr := c.reader.LivePV(ctx, pv)
 		switch {
 		case readErr != nil:
 			return fmt.Errorf("%w; and %w", err, readErr)
-		case live == nil:
+		case live == nil: // No PV has this UID anymore.
 			return nil
 		case version != anyVersion && live.ResourceVersion != version:
 			return errOtherVersion

@@ -22,12 +22,12 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 		// The leader's Lease was too old, or lost. The next attempt checks everything again.
 		return loop.RequeueAfter(0)
 	}
-	if errors.Is(err, errOtherVersion) { // That is no failure. The next attempt judges the new version.
+	if errors.Is(err, errOtherVersion) { // The PV has changed. The next attempt judges the new version.
 		return c.retry(pv)
 	}
 
 	trace.Fail(ctx, err)
-	if outcome.Of(err) == outcome.NotOurs {
+	if outcome.Of(err) == outcome.NotOurs { // The PV has changed, or another process is responsible.
 		klog.FromContext(ctx).V(4).Info("Not deleting", "reason", err.Error())
 		return loop.Done()
 	}
@@ -36,49 +36,50 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 		"class", pv.Spec.StorageClassName, "code", outcome.CodeName(err))
 	c.metrics.failed(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
-		s.standing = failing
-		s.reportedWait = ""
+		s.gaugeStatus = failing
+		s.reportedWait = "" // A later wait is reported again.
 	})
 	c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	return c.retry(pv)
 }
 
-// retry returns the result for another attempt after the backoff.
+// retry records that pv is backing off, and returns the result for another attempt after the backoff.
 func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
-	return c.backoff(pv)
+	return c.nextBackoff(pv)
 }
 
-// backoff returns the backoff of the queue, or a shorter one while a claim waits for the deletion.
-func (c *Controller) backoff(pv *corev1.PersistentVolume) loop.Result {
+// nextBackoff returns the backoff of the queue. While a new PVC waits for this deletion because it
+// would get the same data, nextBackoff counts the retry and returns a shorter backoff.
+func (c *Controller) nextBackoff(pv *corev1.PersistentVolume) loop.Result {
 	if !c.deletions.IsAwaited(pv.UID) {
 		c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries = 0 })
 		return loop.Requeue()
 	}
-	// A PVC waits until the driver confirms the deletion, so a long backoff would delay it needlessly. It
-	// still grows, or a driver that keeps responding with Aborted would be called every second.
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
-	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), s.awaitedRetries-1))
+	// The PVC waits until the driver confirms the deletion, so the backoff is capped at Spacing. It
+	// still grows, so that a driver that keeps responding with Aborted isn't called every second.
+	pvState := c.states.update(pv.UID, pv.Name, func(s *state) { s.awaitedRetries++ })
+	return loop.RequeueAfter(backoff.Delay(c.retryStart, min(c.retryMax, c.deletions.Spacing()), pvState.awaitedRetries-1))
 }
 
 // handlePVError reports an error of removePV, and returns when to try again. A missing permission is
 // reported only once, and retryDenied queues the PV when it has been granted.
 func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVolume, err error) loop.Result {
 	trace.Fail(ctx, err)
-	reported := c.states.get(pv.UID).removalDenied
-	denied := errors.Is(err, cluster.ErrNotGranted)
+	wasDenied := c.states.get(pv.UID).removalDenied
+	isDenied := errors.Is(err, cluster.ErrNotGranted)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
-		s.removalDenied = denied
-		s.standing = failing
+		s.removalDenied = isDenied
+		s.gaugeStatus = failing
 	})
 
-	if !denied || !reported {
+	if !isDenied || !wasDenied {
 		c.metrics.failed(pv)
 		klog.FromContext(ctx).Error(err, "Deleted the volume, but cannot remove its PersistentVolume, trying again")
 		c.events.Record(pv, provisioning.EventPVNotRemoved(err))
 	}
-	if denied {
-		return loop.Wait()
+	if isDenied {
+		return loop.Wait() // retryDenied queues the PV.
 	}
 	return loop.Requeue()
 }
@@ -86,13 +87,14 @@ func (c *Controller) handlePVError(ctx context.Context, pv *corev1.PersistentVol
 // retryDenied queues the PVs whose removal needed a permission that is no longer denied.
 func (c *Controller) retryDenied() {
 	mayDelete := c.pvAccess.Refusal("delete") == nil
-	mayChange := c.pvFinalizers.Refusal() == nil
+	mayChangeFinalizer := c.pvFinalizers.Refusal() == nil
 	for _, name := range c.states.where(func(s state) bool {
-		return s.removalDenied && (s.object == objectExists && mayDelete || s.object == objectDeleted && mayChange)
+		return s.removalDenied && (s.object == objectExists && mayDelete || // The PV still has to be deleted.
+			s.object == objectDeleted && mayChangeFinalizer) // Only its finalizer remains.
 	}) {
 		c.queue.Add(name)
 	}
-	if mayChange {
+	if mayChangeFinalizer {
 		c.protector.RetryDenied()
 	}
 }

@@ -14,27 +14,29 @@ import (
 // state is the progress of the deletion of one PersistentVolume (PV). The informer cache may lag
 // behind the controller's own writes, so the state keeps a step from being repeated.
 type state struct {
-	pvName   string
-	volume   volumeState
-	object   objectState
-	standing standing
+	pvName      string
+	volume      volumeState
+	object      objectState
+	gaugeStatus gaugeStatus
+
 	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
 	wakeUps    wakeUps
-	// changed is signaled when the cached PV changes. It is nil unless a worker is in awaitMark.
-	changed chan struct{}
-	release
+	// pvChanged is signaled when the cached PV changes. It is nil unless a worker is in awaitMark.
+	pvChanged chan struct{}
 
-	// unclaimedVersion is the PV's resource version when a node's sidecar found that its PVC is gone.
+	releaseState
+
+	// unclaimedVersion is the resource version that the PV had when a read found its PVC to be gone.
+	// With --node-deployment, it saves further reads of that PVC.
 	unclaimedVersion string
-
 	// removalDenied is set while the sidecar lacks the permission to delete the PV or its finalizer.
 	removalDenied bool
 }
 
-// release is the part of the state that is reset when the PV is released again.
-type release struct {
-	// seen is set at the release, so that every released PV has a state by which it can be found.
+// releaseState is the part of the state that is reset when the PV is released again.
+type releaseState struct {
+	// seen only makes the state non-empty. Empty states aren't stored, and each released PV needs one.
 	seen bool
 	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
 	keptFor *guard.Twin
@@ -48,22 +50,22 @@ type release struct {
 	reportedAt time.Time
 }
 
-// standing is how the gauges count a released PersistentVolume.
-type standing int
+// gaugeStatus is how the Prometheus gauges count a released PersistentVolume.
+type gaugeStatus int
 
 const (
-	inProgress standing = iota // The deletion is running, or its wait needs no repair.
-	delayed                    // The volume waits for a delete delay.
-	failing                    // The last attempt failed, or the delay is invalid.
+	inProgress gaugeStatus = iota // The deletion is running, or its wait needs no repair.
+	delayed                       // The volume waits for a delete delay.
+	failing                       // The last attempt failed, or the delay is invalid.
 )
 
 // volumeState is what has become of the volume.
 type volumeState int
 
 const (
-	volumeExists  volumeState = iota
-	volumeDeleted             // DeleteVolume has succeeded.
-	volumeLeft                // A twin has the data, so the PV is removed without a call.
+	volumeExists     volumeState = iota
+	volumeDeleted                // DeleteVolume has succeeded.
+	volumeLeftToTwin             // A twin has the data, so the PV is removed without a call.
 )
 
 // objectState is how far the removal of the PV has come, once its volume is deleted or left.
@@ -75,21 +77,23 @@ const (
 	finalizerRemoved             // The last step is done.
 )
 
-// halfDone reports whether the volume is deleted while its PersistentVolume still exists.
-func (s state) halfDone() bool { return s.volume == volumeDeleted && s.object != finalizerRemoved }
+// outlivesVolume reports whether the volume is deleted while its PersistentVolume still exists.
+func (s state) outlivesVolume() bool {
+	return s.volume == volumeDeleted && s.object != finalizerRemoved
+}
 
 // wakeUps say which events queue a waiting PV again. They only make the next attempt come sooner,
 // because each wait also has a timer.
 type wakeUps struct {
 	// awaited is the UID of the twin, or of the PVC whose provisioning the deletion waits for.
 	awaited types.UID
-	// handle is the volume's handle. The PV is queued when another one with that handle gets Retain.
+	// handle is the volume's handle. The PV is queued when a PV with that handle is changed to Retain.
 	handle string
-	// path is the volume's directory, and is matched in the same way.
+	// path is the volume's directory. It is matched in the same way as handle.
 	path string
 }
 
-// keys returns the keys for indexWakeUps. A collision between two kinds only causes a needless wake-up.
+// keys returns the index keys. A collision between the three fields only causes a needless wake-up.
 func (w wakeUps) keys() []string {
 	return slices.DeleteFunc([]string{string(w.awaited), w.handle, w.path}, func(key string) bool { return key == "" })
 }
@@ -98,8 +102,8 @@ const indexWakeUps = "wake-ups"
 
 // states holds the state of each PV by UID, until the PV leaves the cache. It is safe for concurrent use.
 type states struct {
-	// writing makes it atomic to read, change and store a state.
-	writing sync.Mutex
+	// writeMu makes it atomic to read, change and store a state. Readers need no lock.
+	writeMu sync.Mutex
 	store   cache.ThreadSafeStore
 }
 
@@ -117,31 +121,31 @@ func (s *states) get(uid types.UID) state {
 
 // update changes the state of one PersistentVolume and returns the new one.
 func (s *states) update(uid types.UID, pvName string, change func(*state)) state {
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	changed := s.get(uid)
-	changed.pvName = pvName
-	change(&changed)
-	if changed == (state{pvName: pvName}) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	updated := s.get(uid)
+	updated.pvName = pvName
+	change(&updated)
+	if updated == (state{pvName: pvName}) {
 		// Most bound volumes have nothing to remember, and must cost no memory.
 		s.store.Delete(string(uid))
 	} else {
-		s.store.Update(string(uid), &changed)
+		s.store.Update(string(uid), &updated)
 	}
-	return changed
+	return updated
 }
 
 func (s *states) forget(uid types.UID) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	s.store.Delete(string(uid))
 }
 
 // takeWaiting returns the names of the PVs that wait for the event, so that the caller can queue them.
 // It clears all their wake-ups, so that a burst of events queues each PV only once.
 func (s *states) takeWaiting(event wakeUps) (pvNames []string) {
-	s.writing.Lock()
-	defer s.writing.Unlock()
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
 	for _, key := range event.keys() {
 		uids, _ := s.store.IndexKeys(indexWakeUps, key) // The only error is an unknown index.
 		for _, uid := range uids {

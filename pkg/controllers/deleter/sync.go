@@ -25,8 +25,9 @@ func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	}
 
 	next := c.attempt(ctx, pv)
-	// The PV may have been changed to Retain or bound again during a call that got no response.
-	// Nothing repeats that call, so a PVC that needs the same data must not wait for a repeat.
+	// A PVC that needs the same data waits while a DeleteVolume call that got no response is
+	// repeated. If no further attempt follows, for example because the PV was changed to Retain or
+	// bound again, Missed tells that PVC not to wait for a repeat.
 	if next == loop.Done() {
 		c.deletions.Missed(pv.UID)
 	}
@@ -38,42 +39,43 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if !c.settings.OursPV(pv) || !volume.ShouldDelete(pv) || c.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
-	defer c.forgetDeleted(pv)
+	defer c.forgetIfDeleted(pv)
 	ctx = pvlog.NewContext(ctx, pv, c.reader.HandleOf(pv))
 
 	unlock, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {
-		return c.wait(ctx, pv, lockHeld)
+		return c.handleWait(ctx, pv, lockHeld)
 	}
 	defer unlock()
 
-	progress := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
-	// The state is dropped after pv leaves the cache, so it is intact if the cache still has pv now.
-	if progress.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
+	pvState := c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = false })
+	// A PV's state is dropped after it leaves the cache. So if the cache still has pv, pvState is intact.
+	if pvState.object == finalizerRemoved || c.reader.CachedPV(pv) == nil {
 		return loop.Done()
 	}
 
+	// This ends the provisioning of the volume, which could otherwise recreate the volume or its PV.
 	c.provisioner.PVExists(ctx, pv)
-	if progress.volume == volumeDeleted {
+	if pvState.volume == volumeDeleted { // An earlier attempt has failed to remove the PV.
 		ctx, span := c.startSpan(ctx, pv)
 		defer span.End()
-		return c.removeDeleted(ctx, pv, time.Now())
+		return c.removePVAfterVolume(ctx, pv, time.Now())
 	}
 
 	// The caches are judged first, so that a wait costs no request.
 	cached := c.subscribeAndJudge(pv)
 	if cached.Waits() {
-		return c.wait(ctx, pv, cached)
+		return c.handleWait(ctx, pv, cached)
 	}
-	if progress.standing == delayed {
-		c.setStanding(pv, inProgress)
+	if pvState.gaugeStatus == delayed {
+		c.setGaugeStatus(pv, inProgress)
 	}
 	return c.readAndAct(ctx, pv, cached)
 }
 
-// subscribeAndJudge evaluates the guards against the caches. It first subscribes pv to the events that
-// can end a wait, because they may arrive meanwhile: its provisioning may end, or a twin (another
-// volume with the same data) may be changed to Retain.
+// subscribeAndJudge evaluates the guards against the caches. It first subscribes pv to two events
+// that can end a wait, because they may arrive during the evaluation. The provisioning of the volume
+// may end, or a twin (another volume with the same data) may be changed to Retain.
 func (c *Controller) subscribeAndJudge(pv *corev1.PersistentVolume) judgement {
 	v := c.reader.VolumeOf(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
@@ -81,54 +83,55 @@ func (c *Controller) subscribeAndJudge(pv *corev1.PersistentVolume) judgement {
 	})
 
 	cached := c.judgeCached(v)
-	if !cached.Operation {
+	if !cached.Operation { // The deletion doesn't wait for the provisioning.
 		c.setAwaited(pv, "")
 	}
 	return cached
 }
 
-// intent is what the caches say should happen to a volume, with everything that it takes to confirm
-// that verdict and to carry it out.
-type intent struct {
+// preparedAttempt holds the verdict of the caches, and what it takes to confirm it and carry it out.
+type preparedAttempt struct {
 	pv      *corev1.PersistentVolume
 	cached  judgement
 	began   time.Time
-	call    *call
+	call    *deleteCall
 	objects *liveObjects
 }
 
-// readAndAct reads the objects that the verdict of the caches depends on from the API server, and
-// carries out that verdict if they confirm it.
+// readAndAct reads the objects behind the cached verdict from the API server. If the live objects
+// confirm the verdict, it carries the verdict out.
 func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) loop.Result {
 	ctx, span := c.startSpan(ctx, pv)
 	defer span.End()
 
-	in, err := c.gather(ctx, pv, cached)
+	prepared, err := c.prepare(ctx, pv, cached)
 	if err != nil {
-		c.deletions.Missed(pv.UID)
+		c.deletions.Missed(pv.UID) // This attempt won't repeat the call.
 		return c.handleVolumeError(ctx, pv, err)
 	}
 
 	if cached.Action == guard.Delete {
-		return c.deleteVolume(ctx, in)
+		return c.deleteVolume(ctx, prepared)
 	}
-	return c.leaveToTwin(ctx, in)
+	return c.leaveToTwin(ctx, prepared)
 }
 
-// gather builds the request, and reads the live objects. It is canceled when the controller stops.
-func (c *Controller) gather(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) (in *intent, err error) {
-	ctx, cancel := loop.UntilStop(ctx, 0)
+// prepare builds the request, and reads the live objects. It is canceled as soon as the controller stops.
+func (c *Controller) prepare(
+	ctx context.Context, pv *corev1.PersistentVolume, cached judgement,
+) (prepared *preparedAttempt, err error) {
+	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
 	defer cancel()
 
-	in = &intent{pv: pv, cached: cached, began: time.Now()}
-	in.call, err = c.prepareCall(ctx, pv, cached.Action)
+	prepared = &preparedAttempt{pv: pv, cached: cached, began: time.Now()}
+	prepared.call, err = c.prepareCall(ctx, pv, cached.Action)
 	if err == nil {
-		in.objects, err = c.readLive(ctx, pv, cached)
+		prepared.objects, err = c.readLive(ctx, pv, cached)
 	}
-	if err != nil && ctx.Err() != nil {
+	if err != nil && ctx.Err() != nil { // An error during the shutdown isn't reported as a failure.
 		err = outcome.With(outcome.NotOurs, fmt.Errorf("left to the next process: %w", err))
 	}
-	return in, err
+	return prepared, err
 }
 
 // startSpan starts the span of a deletion attempt, in the trace of the volume's PVC.

@@ -18,12 +18,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// An unbound PV whose policy is changed from Retain to Delete lacks our finalizer, so it can vanish
-// before its volume is deleted. This file reports that volume. It never calls the driver, because
-// administrators also remove a PV in order to keep its volume.
+// A PersistentVolume (PV) without the sidecar's finalizer can vanish before its volume is deleted. One
+// example is an unbound PV whose policy was changed from Retain to Delete. This file reports such a
+// volume. It never calls the driver, because administrators also remove a PV in order to keep its volume.
 
-// unprotectedPVs tracks the unbound PVs that lack the finalizer. It is separate from their states,
-// which are dropped as soon as a PV leaves the cache. It is safe for concurrent use.
+// unprotectedPVs tracks the unbound PVs that lack the finalizer. Controller.states can't do that,
+// because it drops a PV as soon as the PV leaves the cache. It is safe for concurrent use.
 type unprotectedPVs struct {
 	mu sync.Mutex
 	// pending has the PVs whose volume was neither deleted nor left to another PV with the same data.
@@ -36,20 +36,20 @@ func newUnprotectedPVs() *unprotectedPVs {
 	return &unprotectedPVs{pending: sets.New[types.UID](), vanished: map[string][]*corev1.PersistentVolume{}}
 }
 
-func (u *unprotectedPVs) add(pv types.UID) {
+func (u *unprotectedPVs) add(uid types.UID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.pending.Insert(pv)
+	u.pending.Insert(uid)
 }
 
-// settle records that the volume of the PV needs no report.
-func (u *unprotectedPVs) settle(pv types.UID) {
+// markHandled records that the volume of the PV needs no report.
+func (u *unprotectedPVs) markHandled(uid types.UID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.pending.Delete(pv)
+	u.pending.Delete(uid)
 }
 
-// noteVanished remembers a deleted PV if it is pending, and reports whether it is.
+// noteVanished remembers a deleted PV if it is pending, and returns true in that case.
 func (u *unprotectedPVs) noteVanished(pv *corev1.PersistentVolume) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -80,42 +80,46 @@ func (u *unprotectedPVs) vanishedNames() []string {
 	return slices.Sorted(maps.Keys(u.vanished))
 }
 
-// followUnprotected handles an informer event. old is nil for a new PV, and now is nil for a deleted one.
-func (c *Controller) followUnprotected(old, now *corev1.PersistentVolume) {
+// followUnprotected handles an informer event. oldPV is nil after an add, and newPV after a delete.
+func (c *Controller) followUnprotected(oldPV, newPV *corev1.PersistentVolume) {
 	switch {
-	case now == nil:
-		isPending := c.unprotected.noteVanished(old)
-		if isPending { // The queue first lets a running attempt end, which may yet delete the volume.
-			c.queue.Add(old.Name)
+	case newPV == nil:
+		isPending := c.unprotected.noteVanished(oldPV)
+		if isPending {
+			// A running attempt may yet delete the volume. A worker reports it only after that attempt.
+			c.queue.Add(oldPV.Name)
 		}
-	case !isUnprotected(now), c.deletions.HasErased(now.UID):
-		c.unprotected.settle(now.UID)
-	case c.becomesUnprotected(old, now) && c.isResponsibleFor(now):
-		c.unprotected.add(now.UID)
+	case !isUnprotected(newPV), c.deletions.HasErased(newPV.UID):
+		c.unprotected.markHandled(newPV.UID)
+	case c.becomesUnprotected(oldPV, newPV) && c.isResponsibleFor(newPV):
+		c.unprotected.add(newPV.UID)
 	}
 }
 
 func isUnprotected(pv *corev1.PersistentVolume) bool {
-	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-	return deletes && pv.Status.Phase != corev1.VolumeBound && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
+	isDelete := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	return isDelete && pv.Status.Phase != corev1.VolumeBound && !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 }
 
-// becomesUnprotected reports whether now is the first version to ask for deletion without the finalizer.
-func (c *Controller) becomesUnprotected(old, now *corev1.PersistentVolume) bool {
+// becomesUnprotected reports whether newPV is the first version to ask for deletion without the
+// finalizer. The caller has checked isUnprotected(newPV).
+func (c *Controller) becomesUnprotected(oldPV, newPV *corev1.PersistentVolume) bool {
 	switch {
-	case old != nil && guard.Retains(old):
+	case oldPV != nil && guard.Retains(oldPV): // The policy has just been changed to Delete.
 		return true
-	case now.Status.Phase != corev1.VolumeReleased:
+	case newPV.Status.Phase != corev1.VolumeReleased:
 		// Nobody expects a static PV that was never bound to be reclaimed.
 		return false
 	case c.pvFinalizers.Denied():
-		// No PV has the finalizer then, so each deletion by another replica would look like a leak.
+		// No PV can get the finalizer, so each deletion by another replica would look like a leak.
 		return false
-	case old == nil:
-		// An earlier process removes the finalizer from a Terminating PV after deleting its volume.
-		return now.DeletionTimestamp == nil
+	case oldPV == nil:
+		// An earlier process may have removed the finalizer from a Terminating PV after deleting its
+		// volume.
+		return newPV.DeletionTimestamp == nil
 	}
-	return old.Status.Phase != corev1.VolumeReleased && !slices.Contains(old.Finalizers, wellknown.FinalizerPV)
+	// The PV counts if it has just been released, and lacked the finalizer before that too.
+	return oldPV.Status.Phase != corev1.VolumeReleased && !slices.Contains(oldPV.Finalizers, wellknown.FinalizerPV)
 }
 
 // isResponsibleFor reports whether this process is the one that should delete the volume of pv.
@@ -133,11 +137,11 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)
-		looksAfterIt := func(other provisioning.Volume) bool {
+		takesCareOfData := func(other provisioning.Volume) bool {
 			mayVanishUnreported := other.PV.Status.Phase == corev1.VolumeAvailable && !guard.Retains(other.PV)
 			return guard.HoldsData(other, v) && !mayVanishUnreported
 		}
-		if !slices.ContainsFunc(c.reader.Sharing(v), looksAfterIt) {
+		if !slices.ContainsFunc(c.reader.Sharing(v), takesCareOfData) {
 			c.provisioner.ReportPV(pvlog.NewContext(ctx, pv, v.Handle), pv, guard.ReasonForKept(v), eventVanished(v))
 			c.events.Forget(pv.UID)
 		}

@@ -17,7 +17,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// This file handles a released PersistentVolume (PV) whose volume must not be deleted yet.
+// This file handles a released PersistentVolume (PV) whose volume must not be deleted yet, usually
+// because a check in package guard blocks the deletion. The worker reports why, and requeues the PV.
 
 const (
 	// quietWait is how long a deletion waits for other work of this process before it records an
@@ -25,7 +26,7 @@ const (
 	quietWait = 5 * time.Second
 	// pollInterval is how often the caches are checked if no informer event will end a wait.
 	pollInterval = time.Second
-	// remindEvery is how often a wait that needs a repair repeats its event, which expires in an hour.
+	// remindEvery is how often the event is repeated if a wait needs a repair. Events expire in an hour.
 	remindEvery = 30 * time.Minute
 )
 
@@ -36,19 +37,23 @@ var lockHeld = judgement{Verdict: guard.Verdict{
 	Cause:         errors.New("the deletion waits for another call to the driver for a volume of this name"),
 }}
 
-// wait tells the user why a guard blocks the deletion, and returns when to check again.
-func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) loop.Result {
+// handleWait records and reports why the deletion must wait, and returns when to check again.
+func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) loop.Result {
 	inDelay := c.protector.IsInDelay(pv)
-	standing := standingDuring(judged.Verdict, inDelay)
-	next := c.nextLook(pv, judged)
-	// onClass skips PVs that are backing off, but a changed class must reach those that are in a delay.
+	status := gaugeStatusOfWait(judged.Verdict, inDelay)
+	next := c.requeueForWait(pv, judged)
+	// When the delete delay of a class changes, its PVs are queued, except those that are backing
+	// off. A PV that waits for a delay must see that change, so it never counts as backing off.
 	backingOff := next == loop.Requeue() && judged.Action != guard.AwaitDelay
 
 	c.states.update(pv.UID, pv.Name, func(s *state) {
-		s.standing = standing
+		s.gaugeStatus = status
 		s.backingOff = backingOff
 	})
-	if !judged.MayBeDeleting { // Otherwise a claim would wait for a deletion that no process can have begun.
+
+	if !judged.MayBeDeleting {
+		// New PVCs wait for a volume that an earlier process may still be deleting. This verdict
+		// rules out such a deletion, and Idle tells c.deletions so.
 		c.deletions.Idle(pv.UID)
 	}
 	if inDelay {
@@ -60,12 +65,12 @@ func (c *Controller) wait(ctx context.Context, pv *corev1.PersistentVolume, judg
 	return next
 }
 
-// standingDuring returns how the gauges count a volume that waits.
-func standingDuring(wait guard.Verdict, inDelay bool) standing {
+// gaugeStatusOfWait returns how the Prometheus gauges count a volume that waits.
+func gaugeStatusOfWait(verdict guard.Verdict, inDelay bool) gaugeStatus {
 	switch {
-	case wait.Failing:
+	case verdict.Failing:
 		return failing
-	case wait.Action == guard.AwaitDelay, inDelay:
+	case verdict.Action == guard.AwaitDelay, inDelay:
 		return delayed
 	}
 	return inProgress
@@ -73,51 +78,55 @@ func standingDuring(wait guard.Verdict, inDelay bool) standing {
 
 // subscribeToTwin arranges for pv to be queued when the twin that it waits for changes, if there is
 // one. A twin is another volume with the same handle or directory.
-func (c *Controller) subscribeToTwin(pv *corev1.PersistentVolume, j judgement) {
-	if j.Twin == nil || j.Twin.PV == nil {
+func (c *Controller) subscribeToTwin(pv *corev1.PersistentVolume, judged judgement) {
+	if judged.Twin == nil || judged.Twin.PV == nil {
 		return
 	}
-	c.setAwaited(pv, j.Twin.PV.UID)
-	if c.hasChangedInCache(j.Twin.PV.UID, j.cachedTwins) {
-		// The twin's event may have arrived before the subscription.
+	c.setAwaited(pv, judged.Twin.PV.UID)
+	if c.hasChangedInCache(judged.Twin.PV.UID, judged.cachedTwins) {
+		// The twin has changed since it was judged, so its event may have arrived before setAwaited.
 		c.queue.Add(pv.Name)
 	}
 }
 
-// setAwaited records the UID of the object that the deletion waits for. An empty UID clears it.
+// setAwaited subscribes pv to changes of the object with this UID. An empty UID unsubscribes it.
 func (c *Controller) setAwaited(pv *corev1.PersistentVolume, object types.UID) {
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.wakeUps.awaited = object })
 }
 
-// nextLook returns when a volume that waits is judged again, unless an event comes first.
-func (c *Controller) nextLook(pv *corev1.PersistentVolume, j judgement) loop.Result {
-	// No event tells the deleter that other work of this process has ended, or that a pending PVC can
-	// no longer get the volume back. Nor does it get the events of a hand-written NFS PV.
-	hasForeignTwin := j.Twin != nil && j.Twin.Directory.Family == directory.StaticNFS
-	endsWithoutEvent := j.Action == guard.AwaitSidecar || j.Reason == guard.ReasonRebind || hasForeignTwin
+// requeueForWait returns when a waiting volume is judged again, unless an event queues it sooner.
+func (c *Controller) requeueForWait(pv *corev1.PersistentVolume, judged judgement) loop.Result {
+	// The deleter gets no informer events for a hand-written NFS PV.
+	hasStaticNFSTwin := judged.Twin != nil && judged.Twin.Directory.Family == directory.StaticNFS
+	endsWithoutEvent := judged.Action == guard.AwaitSidecar || // Other work of this process has to end.
+		judged.Reason == guard.ReasonRebind || // A pending PVC may lose its chance to get the volume back.
+		hasStaticNFSTwin
+
 	switch {
-	case !j.Until.IsZero():
-		return loop.RequeueAfter(time.Until(j.Until))
-	case endsWithoutEvent && !j.live:
+	case !judged.Until.IsZero():
+		return loop.RequeueAfter(time.Until(judged.Until))
+	case endsWithoutEvent && !judged.isLive:
+		// Polling the caches is free. A verdict from live objects gets the backoff instead, because
+		// each new check of it sends requests to the API server.
 		return loop.RequeueAfter(pollInterval)
 	}
-	return c.backoff(pv)
+	return c.nextBackoff(pv)
 }
 
 // hasChangedInCache reports whether the twin with that UID has changed in the cache, or has left it.
-// before must come from the cache too, which may be behind the API server.
-func (c *Controller) hasChangedInCache(uid types.UID, before []*guard.Twin) bool {
-	return slices.ContainsFunc(before, func(twin *guard.Twin) bool {
+// judgedTwins must come from the cache too, because the cache may be behind the API server.
+func (c *Controller) hasChangedInCache(uid types.UID, judgedTwins []*guard.Twin) bool {
+	return slices.ContainsFunc(judgedTwins, func(twin *guard.Twin) bool {
 		if twin.PV == nil || twin.PV.UID != uid {
 			return false
 		}
-		now := c.reader.CachedPV(twin.PV)
-		return now == nil || now.ResourceVersion != twin.PV.ResourceVersion
+		current := c.reader.CachedPV(twin.PV)
+		return current == nil || current.ResourceVersion != twin.PV.ResourceVersion
 	})
 }
 
-// reportWait records an event that says what the deletion waits for, unless that would repeat the
-// last one and no reminder is due.
+// reportWait says in an event and in the log what the deletion waits for. It repeats a message only
+// as a reminder that somebody has to repair the cause, and it queues pv again for the next reminder.
 func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) {
 	verdict := judged.Verdict
 	if verdict.InOwnDelay() && judged.facts.Postponement > 0 {
@@ -130,17 +139,17 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 	switch {
 	case verdict.Warns:
 		event = provisioning.EventDeleteFailed(verdict.Cause)
-	case verdict.InOwnDelay(): // Package protector records a more detailed event.
+	case verdict.InOwnDelay(): // Package protector records a more detailed event about the delay.
 		return
-	case verdict.Action == guard.AwaitSidecar && c.isShortWait(pv):
+	case verdict.Action == guard.AwaitSidecar && c.trackQuietWait(pv): // A short wait is normal.
 		return
 	}
 
-	progress := c.states.get(pv.UID)
+	pvState := c.states.get(pv.UID)
 	needsRepair := verdict.Action == guard.AwaitCluster || verdict.Failing
-	isReminderDue := needsRepair && time.Since(progress.reportedAt) >= remindEvery
-	if progress.reportedWait != event.Message || isReminderDue {
-		progress = c.states.update(pv.UID, pv.Name, func(s *state) {
+	isReminderDue := needsRepair && time.Since(pvState.reportedAt) >= remindEvery
+	if pvState.reportedWait != event.Message || isReminderDue {
+		pvState = c.states.update(pv.UID, pv.Name, func(s *state) {
 			s.reportedWait = event.Message
 			s.reportedAt = time.Now()
 		})
@@ -148,12 +157,12 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 		klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 	}
 	if needsRepair { // The backoff may end later than the next reminder.
-		c.queue.AddAfter(pv.Name, time.Until(progress.reportedAt.Add(remindEvery)))
+		c.queue.AddAfter(pv.Name, time.Until(pvState.reportedAt.Add(remindEvery)))
 	}
 }
 
-// isShortWait reports whether the wait is still within quietWait. Its first use starts that time.
-func (c *Controller) isShortWait(pv *corev1.PersistentVolume) bool {
-	s := c.states.update(pv.UID, pv.Name, func(s *state) { s.waitingSince = cmp.Or(s.waitingSince, time.Now()) })
-	return time.Since(s.waitingSince) < quietWait
+// trackQuietWait starts the quietWait timer on its first call, and returns true until that timer ends.
+func (c *Controller) trackQuietWait(pv *corev1.PersistentVolume) bool {
+	pvState := c.states.update(pv.UID, pv.Name, func(s *state) { s.waitingSince = cmp.Or(s.waitingSince, time.Now()) })
+	return time.Since(pvState.waitingSince) < quietWait
 }

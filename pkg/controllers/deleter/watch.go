@@ -15,87 +15,91 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file has the informer event handlers, which fill the workqueues. In each of them, old is nil
-// for a new object, and now is nil for a deleted one. A twin of a PersistentVolume (PV) is another one
-// with the same handle or directory.
+// This file has the informer event handlers, which fill the workqueues. In each handler, the old
+// object is nil after an add, and the new one is nil after a delete. A twin of a PersistentVolume
+// (PV) is another PV with the same handle or directory.
 
 // onPV queues a PV of this driver that has to be deleted or changed, and the PVs that wait for it.
 // With --node-deployment, it doesn't queue the deletions of other nodes.
-func (c *Controller) onPV(old, now *corev1.PersistentVolume) {
-	c.followUnprotected(old, now)
-	retainedBefore := old != nil && guard.Retains(old)
-	if now != nil && guard.Retains(now) && !retainedBefore {
-		c.onRetained(now)
+func (c *Controller) onPV(oldPV, newPV *corev1.PersistentVolume) {
+	c.followUnprotected(oldPV, newPV)
+	wasRetained := oldPV != nil && guard.Retains(oldPV)
+	if newPV != nil && guard.Retains(newPV) && !wasRetained {
+		c.onRetained(newPV)
 	}
 
-	isResync := old == now
+	isResync := oldPV == newPV
 	if !isResync {
-		c.notifyWorker(cmp.Or(now, old).UID)
-		c.queueWaitingFor(cmp.Or(now, old).UID)
+		c.notifyWorker(cmp.Or(newPV, oldPV).UID)
+		c.queueWaitingFor(cmp.Or(newPV, oldPV).UID)
 	}
-	if now == nil {
-		c.forget(old)
-		c.holders.Forget(c.reader.VolumeOf(old))
+	if newPV == nil {
+		c.forget(oldPV)
+		c.holders.Forget(c.reader.VolumeOf(oldPV))
 		return
 	}
 
-	if c.reader.HandleOf(now) != "" {
+	if c.reader.HandleOf(newPV) != "" {
 		// Even a PV that another provisioner deletes may be the twin of one of ours.
-		c.noteRelease(old, now)
+		c.noteRelease(oldPV, newPV)
 	}
-	if !c.settings.OursPV(now) {
+
+	if !c.settings.OursPV(newPV) {
 		return
 	}
-	c.protector.OnPV(old, now)
-	if !volume.ShouldDelete(now) {
+	c.protector.OnPV(oldPV, newPV)
+	if !volume.ShouldDelete(newPV) {
 		return
 	}
 
-	s := c.states.get(now.UID)
-	hasNextAttempt := isResync && (s.backingOff || s.standing == delayed)
-	if !hasNextAttempt && !c.reader.OnOtherNode(now) {
-		c.queue.Add(now.Name)
+	// A resync doesn't queue a PV that is backing off or delayed, because its next attempt is scheduled.
+	pvState := c.states.get(newPV.UID)
+	hasNextAttempt := isResync && (pvState.backingOff || pvState.gaugeStatus == delayed)
+	if !hasNextAttempt && !c.reader.OnOtherNode(newPV) {
+		c.queue.Add(newPV.Name)
 	}
 }
 
 // noteRelease updates the state of a PV that is newly released, or that is no longer to be deleted.
-func (c *Controller) noteRelease(old, now *corev1.PersistentVolume) {
-	wasReleased := old != nil && volume.ShouldDelete(old)
+func (c *Controller) noteRelease(oldPV, newPV *corev1.PersistentVolume) {
+	wasReleased := oldPV != nil && volume.ShouldDelete(oldPV)
 	switch {
-	case !volume.ShouldDelete(now):
+	case !volume.ShouldDelete(newPV):
 		if wasReleased { // It is claimed again or has Retain, so its twins can rely on it.
-			c.states.update(now.UID, now.Name, func(s *state) { s.keptFor = nil })
+			c.states.update(newPV.UID, newPV.Name, func(s *state) { s.keptFor = nil })
 		}
-		// If a PVC recreates an erased volume, the provisioner must know that this PV won't delete it.
-		if wasReleased && !c.deletions.HasErased(now.UID) {
-			c.deletions.Forget(now.UID)
+		// The tracker forgets the PV, unless its volume is already erased. A PVC may recreate an
+		// erased volume, and the provisioner must then know that this PV won't delete it.
+		if wasReleased && !c.deletions.HasErased(newPV.UID) {
+			c.deletions.Forget(newPV.UID)
 		}
 		return
-	case wasReleased && old.Spec.ClaimRef.UID == now.Spec.ClaimRef.UID:
+	case wasReleased && oldPV.Spec.ClaimRef.UID == newPV.Spec.ClaimRef.UID:
 		// This release has been seen before.
 		return
 	}
 
-	// An earlier process can't be deleting a volume that was released only now. And without workers,
-	// no volume is ever deleted.
-	if isNew := old != nil && c.wasReleasedSinceStart(now); isNew || c.workers == 0 {
-		c.deletions.Idle(now.UID)
+	// Idle records that no new PVC needs to wait for a deletion by an earlier process. That is true
+	// if the volume was released after this process began, or if deletion is disabled (no workers).
+	if isRecent := oldPV != nil && c.wasReleasedSinceStart(newPV); isRecent || c.workers == 0 {
+		c.deletions.Idle(newPV.UID)
 	}
-	c.protector.OnRelease(old, now)
-	c.states.update(now.UID, now.Name, func(s *state) {
-		s.release = release{seen: true}
-		s.standing = inProgress
+	c.protector.OnRelease(oldPV, newPV)
+	c.states.update(newPV.UID, newPV.Name, func(s *state) {
+		s.releaseState = releaseState{seen: true}
+		s.gaugeStatus = inProgress
 	})
 }
 
-// wasReleasedSinceStart reports whether pv, whose release came as an update, was released after Run
-// began. A new leader's cache may be behind and get older releases as updates, so then the time decides.
+// wasReleasedSinceStart reports whether pv was released after Run began. The release must have come
+// as an update. If the cache was behind at the start, as a new leader's may be, older releases come
+// as updates too. The timestamp in the PV's status then decides.
 func (c *Controller) wasReleasedSinceStart(pv *corev1.PersistentVolume) bool {
 	released := pv.Status.LastPhaseTransitionTime
 	return c.caughtUpAtStart || (released != nil && released.After(c.startedAt))
 }
 
-// onRetained handles a PV that has got the reclaim policy Retain. It queues the released twins at
+// onRetained handles a PV whose reclaim policy has become Retain. It queues the released twins at
 // once, because pv might be gone by the end of their delay or backoff.
 func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 	v := c.reader.VolumeOf(pv)
@@ -103,37 +107,40 @@ func (c *Controller) onRetained(pv *corev1.PersistentVolume) {
 	c.queueAll(c.states.takeWaiting(wakeUps{handle: v.Handle, path: v.Directory.Path}))
 }
 
-// watchClasses handles the existing classes together, and each later change by itself.
+// watchClasses reviews the delete delays of all existing StorageClasses in one pass over the PVs. It
+// then registers the handler for later changes.
 func (c *Controller) watchClasses(ctx context.Context) error {
-	// A panic must not stop all deletions. After one, the handler reviews each class by itself.
+	// A panic must not stop all deletions. reviewed then stays nil, and each class is reviewed
+	// separately.
 	var reviewed map[string]*storagev1.StorageClass
 	loop.GuardFunc(ctx, "volumes", func() { reviewed = c.protector.ReviewClasses() })
 
-	_, err := c.informers.OnClass(func(old, now *storagev1.StorageClass) {
-		if old == nil && reviewed[now.Name] != nil && reviewed[now.Name].UID == now.UID {
-			old = reviewed[now.Name] // Only a change since that review counts.
-			delete(reviewed, now.Name)
+	_, err := c.informers.OnClass(func(oldClass, newClass *storagev1.StorageClass) {
+		if oldClass == nil && reviewed[newClass.Name] != nil && reviewed[newClass.Name].UID == newClass.UID {
+			// The informer also adds the classes that were just reviewed. Only a change since then counts.
+			oldClass = reviewed[newClass.Name]
+			delete(reviewed, newClass.Name)
 		}
-		c.onClass(old, now)
+		c.onClass(oldClass, newClass)
 	})
 	return err
 }
 
 // onClass passes a changed delete delay of a class on to its PVs, and queues the released ones.
-func (c *Controller) onClass(old, now *storagev1.StorageClass) {
-	name := cmp.Or(old, now).Name
-	if now == nil {
+func (c *Controller) onClass(oldClass, newClass *storagev1.StorageClass) {
+	name := cmp.Or(oldClass, newClass).Name
+	if newClass == nil {
 		c.metrics.labels.ForgetClass(name)
 	}
 
-	oldDelay, hadDelay := delay.OfClass(old)
-	newDelay, hasDelay := delay.OfClass(now)
+	oldDelay, hadDelay := delay.OfClass(oldClass)
+	newDelay, hasDelay := delay.OfClass(newClass)
 	if oldDelay == newDelay && hadDelay == hasDelay {
 		return
 	}
 
-	if now != nil {
-		c.protector.OnClass(now)
+	if newClass != nil {
+		c.protector.OnClass(newClass)
 	}
 	for _, pvName := range c.states.where(func(s state) bool { return !s.backingOff }) {
 		pv := c.cache.PV(pvName)
@@ -144,10 +151,10 @@ func (c *Controller) onClass(old, now *storagev1.StorageClass) {
 	}
 }
 
-// onClaim queues a released PV when a PVC that names it in volumeName is created or deleted.
-func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
-	claim := cmp.Or(now, old)
-	if isUpdate := old != nil && now != nil; isUpdate || claim.Spec.VolumeName == "" {
+// onClaim queues a released PV when another PVC that names it in volumeName is created or deleted.
+func (c *Controller) onClaim(oldClaim, newClaim *corev1.PersistentVolumeClaim) {
+	claim := cmp.Or(newClaim, oldClaim)
+	if isUpdate := oldClaim != nil && newClaim != nil; isUpdate || claim.Spec.VolumeName == "" {
 		return
 	}
 	if pv := c.cache.PV(claim.Spec.VolumeName); pv != nil && volume.ShouldDelete(pv) && pv.Spec.ClaimRef.UID != claim.UID {
@@ -156,11 +163,11 @@ func (c *Controller) onClaim(old, now *corev1.PersistentVolumeClaim) {
 }
 
 // onAttachment queues the PersistentVolume of a deleted VolumeAttachment, if it is released.
-func (c *Controller) onAttachment(old, now *storagev1.VolumeAttachment) {
-	if now != nil || old.Spec.Source.PersistentVolumeName == nil {
+func (c *Controller) onAttachment(oldAttachment, newAttachment *storagev1.VolumeAttachment) {
+	if newAttachment != nil || oldAttachment.Spec.Source.PersistentVolumeName == nil {
 		return
 	}
-	if pv := c.cache.PV(*old.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
+	if pv := c.cache.PV(*oldAttachment.Spec.Source.PersistentVolumeName); pv != nil && volume.ShouldDelete(pv) {
 		c.queueWithTwins(pv)
 	}
 }
@@ -171,7 +178,7 @@ func (c *Controller) queueWithTwins(pv *corev1.PersistentVolume) {
 	c.queue.Add(pv.Name)
 }
 
-// queueWaitingFor queues the PVs that wait for the twin, or the PVC's provisioning, with that UID.
+// queueWaitingFor queues the PVs that wait for an object, which is a twin or a PVC being provisioned.
 func (c *Controller) queueWaitingFor(object types.UID) {
 	c.queueAll(c.states.takeWaiting(wakeUps{awaited: object}))
 }

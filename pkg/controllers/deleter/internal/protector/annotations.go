@@ -17,9 +17,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// A delete delay keeps a released volume for a while. It is copied from the StorageClass to each
-// PersistentVolume (PV), so that it outlasts the class: a Helm chart removes PVCs and class together.
-// Until the annotation is written, this process remembers it as a promise.
+// A delete delay keeps a released volume for a while. It is copied from the StorageClass to an
+// annotation on each PersistentVolume (PV), because a Helm chart removes the PVCs and the class
+// together. Until the annotation is written, this process keeps it in memory.
 
 // annotations are the values that still have to be written to a PV. An empty one needs no write.
 type annotations struct {
@@ -30,58 +30,62 @@ type annotations struct {
 // RememberClass makes the delete delay of the class, which may be nil, count for pv even if the class
 // is deleted before pv is annotated.
 func (p *Protector) RememberClass(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
-	p.promise(pv, class)
+	p.rememberMissing(pv, class)
 }
 
-// promise remembers and returns the annotations that pv lacks. class is nil if it is gone.
-func (p *Protector) promise(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
+// rememberMissing stores and returns the annotations that pv lacks. class is nil if the class is gone.
+func (p *Protector) rememberMissing(pv *corev1.PersistentVolume, class *storagev1.StorageClass) annotations {
 	return p.states.update(pv.UID, pv.Name, func(s *state) {
-		s.promised = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
-		if s.promised != (annotations{}) && p.reader.OnOtherNode(pv) { // That node's sidecar writes them.
-			s.promised = annotations{}
+		s.unwritten = missingAnnotations(p.settings, pv, class, *s, p.history.of(class))
+		if s.unwritten != (annotations{}) && p.reader.OnOtherNode(pv) { // That node's sidecar writes them.
+			s.unwritten = annotations{}
 		}
-	}).promised
+	}).unwritten
 }
 
-// confirmDelay lets the PV's current delay count even if it is in days. The caller has seen the
-// release or a change of the delay, so the precaution of delay.PredatesDays isn't needed.
+// confirmDelay lets the PV's current delay expire even if it is written in days. Older versions of the
+// sidecar kept such a volume forever, and an upgrade must not delete it (see delay.PredatesDays). That
+// precaution isn't needed once the caller has seen the release or a change of the delay.
 func (p *Protector) confirmDelay(pv *corev1.PersistentVolume) {
-	// A value in hours needs no confirmation. It must not replace that of the days from which it was
-	// converted, because a worker may still be judging that version of the PV.
+	// A value in hours needs no confirmation. Storing it would also overwrite the confirmed value in
+	// days, which a worker that judges an older version of the PV may still need.
 	value := pv.Annotations[wellknown.AnnDeleteDelay]
 	if pv.Status.Phase == corev1.VolumeReleased && delay.InvalidBeforeDays(value) {
 		p.states.update(pv.UID, pv.Name, func(s *state) { s.confirmedDelay = value })
 	}
 }
 
-// missingAnnotations returns what pv lacks. class is nil if it is gone, and known has the last result.
+// missingAnnotations returns the annotations that pv lacks. class is nil if the class is gone.
+// pvState has the previous result, and classHistory has the delays that the class has had.
 func missingAnnotations(
 	settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass,
-	known state, seen seenDelays,
+	pvState state, classHistory seenDelays,
 ) (missing annotations) {
-	if pv.DeletionTimestamp != nil { // No delay applies to it.
+	if pv.DeletionTimestamp != nil { // No delay applies to a PV that is being deleted.
 		return annotations{}
 	}
 
 	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
-	// Converting days to hours would end the protection of a volume that an older version may have kept.
-	if current := known.applyTo(pv, class); !delay.PredatesDays(current, class) {
-		if wanted := wantedDelay(current, class, seen); wanted != onPV && !isSameDelay(onPV, wanted) {
+	// If an older version may have kept the volume because its delay is in days, the annotation is
+	// left alone. Converting it to hours would let the delay expire.
+	if current := pvState.applyTo(pv, class); !delay.PredatesDays(current, class) {
+		if wanted := wantedDelay(current, class, classHistory); wanted != onPV && !isSameDelay(onPV, wanted) {
 			missing.delay = wanted
 		}
 	}
 
-	// Only a volume with a delay needs its directory, and only a provisioned one got that from the class.
-	hasDelay := settings.DeleteDelay > 0 || isLonger(onPV, "") || isLonger(missing.delay, "")
+	// Only a volume with a delay needs this annotation, and the class shows it only for a
+	// provisioned one.
+	hasDelay := settings.DeleteDelay > 0 || isLonger(onPV, "") || isLonger(missing.delay, "") // "" is no delay.
 	_, provisioned := pv.Annotations[wellknown.AnnProvisionedBy]
 	if hasDelay && provisioned && pv.Annotations[wellknown.AnnDirectory] == "" {
-		missing.directory = cmp.Or(known.promised.directory, directoryByClass(settings, pv, class))
+		missing.directory = cmp.Or(pvState.unwritten.directory, directoryByClass(settings, pv, class))
 	}
 	return missing
 }
 
-// wantedDelay returns the value that the annotation of pv should have.
-func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, seen seenDelays) string {
+// wantedDelay returns the value that the delay annotation of pv should have.
+func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, classHistory seenDelays) string {
 	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
 	isReleased := volume.ShouldDelete(pv)
 	ofClass, annotated := delay.OfClass(class)
@@ -89,19 +93,22 @@ func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, see
 	var followsClass bool
 	switch {
 	case !annotated:
-		// A released volume keeps even a withdrawn value, so that a missing setting deletes nothing.
-		if !isReleased && seen.wasWithdrawn(onPV, class) {
+		// If an invalid value was removed from the class, the PV's copy of it is reset. A released
+		// volume keeps its copy, because a missing setting must delete nothing.
+		if !isReleased && classHistory.wasWithdrawn(onPV, class) {
 			return "0"
 		}
 	case !delay.IsValid(ofClass):
-		// Without an annotation, the volume would be deleted at once if class and PVC go together.
+		// An invalid value is copied only to a PV that has no delay. Without the copy, the volume
+		// would be deleted at once if the class and the PVC are deleted together.
 		followsClass = lengthOf(onPV) == 0
 	case isReleased:
-		// The class decides. If it says 0, the annotation stays, to show that the volume has had a delay.
+		// A released PV follows the class, except to 0: its annotation must show that it has had a delay.
 		followsClass = lengthOf(ofClass) > 0
 	default:
-		// A longer delay that the class never had is the volume's own, and survives.
-		followsClass = !isLonger(onPV, ofClass) || !delay.IsValid(onPV) || seen.includes(onPV)
+		// The PV follows the class, unless it has its own delay: a longer, valid one that the class
+		// never had.
+		followsClass = !isLonger(onPV, ofClass) || !delay.IsValid(onPV) || classHistory.includes(onPV)
 	}
 	if followsClass {
 		return delay.InHours(ofClass)
@@ -110,13 +117,13 @@ func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, see
 }
 
 // directoryByClass returns the directory annotation that pv would get if it were provisioned now, or "".
-func directoryByClass(s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass) string {
+func directoryByClass(settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass) string {
 	ref := pv.Spec.ClaimRef
 	if class == nil || ref == nil || directory.Annotation(class.Parameters) == "" {
 		return ""
 	}
 	parameters := maps.Clone(class.Parameters)
-	if s.ExtraCreateMetadata {
+	if settings.ExtraCreateMetadata {
 		parameters[wellknown.ParamClaimName] = ref.Name
 		parameters[wellknown.ParamClaimNamespace] = ref.Namespace
 	}
@@ -134,31 +141,33 @@ func lengthOf(value string) time.Duration {
 
 func isLonger(value, other string) bool { return lengthOf(value) > lengthOf(other) }
 
-// isSameDelay reports whether a PV's annotation means the same as wanted, to older versions too.
-func isSameDelay(has, wanted string) bool {
-	return lengthOf(has) == lengthOf(wanted) && !delay.InDays(has)
+// isSameDelay reports whether a PV's annotation needs no rewrite to mean wanted. A value in days
+// needs one, because older versions can't read it.
+func isSameDelay(onPV, wanted string) bool {
+	return lengthOf(onPV) == lengthOf(wanted) && !delay.InDays(onPV)
 }
 
-// applyTo returns pv as it will be once its annotations are written, or pv itself if it lacks none. A
-// shorter delay counts only once it is written.
+// applyTo returns pv as it will be once its annotations are written, or pv itself if it lacks none.
+// An unwritten delay is applied only if it is longer than the current one.
 func (s state) applyTo(pv *corev1.PersistentVolume, class *storagev1.StorageClass) *corev1.PersistentVolume {
 	onPV := pv.Annotations[wellknown.AnnDeleteDelay]
 	value := onPV
 	if onPV == s.confirmedDelay && delay.PredatesDays(pv, class) {
-		if !delay.InDays(onPV) { // Then the class has the days, and they replace an invalid annotation.
+		// The delay is confirmed, so it is converted to hours, to which PredatesDays doesn't apply.
+		if !delay.InDays(onPV) { // The annotation is invalid, and the days of the class replace it.
 			value, _ = delay.OfClass(class)
 		}
 		value = delay.InHours(value)
 	}
-	if isLonger(s.promised.delay, value) {
-		value = s.promised.delay
+	if isLonger(s.unwritten.delay, value) {
+		value = s.unwritten.delay
 	}
 
 	if value != onPV {
 		pv = withAnnotation(pv, wellknown.AnnDeleteDelay, value)
 	}
-	if s.promised.directory != "" && pv.Annotations[wellknown.AnnDirectory] == "" {
-		pv = withAnnotation(pv, wellknown.AnnDirectory, s.promised.directory)
+	if s.unwritten.directory != "" && pv.Annotations[wellknown.AnnDirectory] == "" {
+		pv = withAnnotation(pv, wellknown.AnnDirectory, s.unwritten.directory)
 	}
 	return pv
 }

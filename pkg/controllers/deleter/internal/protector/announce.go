@@ -25,23 +25,25 @@ import (
 // eventTTL is how long the API server keeps an event by default.
 const eventTTL = time.Hour
 
-// announceDelay records the event that says when the delete delay of a released PersistentVolume (PV)
-// ends, unless an earlier process has done so. It skips a PV that was found released for longer than
-// eventTTL, or each restart would cost a request for every waiting volume.
+// announceDelay records the event that says when the delete delay of a released PersistentVolume
+// (PV) ends, unless this process or an earlier one has already recorded it.
 func (p *Protector) announceDelay(
-	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, event provisioning.Event,
+	ctx context.Context, pv *corev1.PersistentVolume, deleteDelay provisioning.DeletionDelay, event provisioning.Event,
 ) {
-	before := p.states.get(pv.UID)
-	// The handler of the class can queue the PV before OnRelease has run, which would forget the
-	// announcement. OnDelayed queues it again after that.
-	if before.releaseSeen.IsZero() || before.announced == event.Message {
+	stateBefore := p.states.get(pv.UID)
+	// A change of the class can queue the PV before OnRelease has set releaseSeen. OnRelease would
+	// forget an announcement made now, so it is left to the next sync, which OnDelayed triggers.
+	if stateBefore.releaseSeen.IsZero() || stateBefore.announced == event.Message {
 		return
 	}
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
 
-	if before.foundReleased && before.announced == "" && !wait.FromSeen {
-		released := p.ReleasedAt(pv).Add(p.postponement(pv, time.Now()))
-		if before.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.has(ctx, p.background, pv.UID, event) {
+	// An earlier process may have announced this delay, unless the delay restarts with each process
+	// (FromSeen). A release older than eventTTL gets no event either, because each restart would
+	// otherwise cost a request for every waiting volume.
+	if stateBefore.foundReleased && stateBefore.announced == "" && !deleteDelay.FromSeen {
+		released := p.ReleasedAt(pv).Add(p.postponement(pv, time.Now())) // This is by the local clock.
+		if stateBefore.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.lookUp(ctx, p.background, pv.UID, event) {
 			return
 		}
 	}
@@ -49,11 +51,11 @@ func (p *Protector) announceDelay(
 	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }
 
-// earlierEvents holds the events about waiting deletions that existed when has was first called. It is
-// safe for concurrent use.
+// earlierEvents holds the events about waiting deletions that earlier processes have recorded. It
+// lists them once, when it is first asked. It is safe for concurrent use.
 type earlierEvents struct {
-	list  sync.Once
-	found map[sentEvent]bool
+	listOnce sync.Once
+	found    map[sentEvent]bool
 }
 
 type sentEvent struct {
@@ -61,16 +63,18 @@ type sentEvent struct {
 	message string
 }
 
-// has reports whether the PV already had the event. If the list fails, it may wrongly return false,
-// which only repeats an event.
-func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv types.UID, event provisioning.Event) bool {
-	e.list.Do(func() {
+// lookUp reports whether the PV already had the event. The first call lists the events from the API
+// server. If that fails, lookUp may wrongly return false, which only repeats an event.
+func (e *earlierEvents) lookUp(
+	ctx context.Context, client kubernetes.Interface, pv types.UID, event provisioning.Event,
+) bool {
+	e.listOnce.Do(func() {
 		e.found = map[sentEvent]bool{}
-		ofReason := func(ctx context.Context, options metav1.ListOptions) (*corev1.EventList, error) {
+		listWithReason := func(ctx context.Context, options metav1.ListOptions) (*corev1.EventList, error) {
 			options.FieldSelector = "reason=" + event.Reason
 			return client.CoreV1().Events(metav1.NamespaceDefault).List(ctx, options)
 		}
-		for sent, err := range cluster.Items[corev1.Event](ctx, ofReason) {
+		for sent, err := range cluster.Items[corev1.Event](ctx, listWithReason) {
 			if err != nil {
 				klog.FromContext(ctx).V(2).Info("Cannot list events, those about delete delays may be repeated", "err", err)
 				return
@@ -86,11 +90,11 @@ func (e *earlierEvents) has(ctx context.Context, client kubernetes.Interface, pv
 func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	ref := pv.Spec.ClaimRef
 	isBound := pv.Status.Phase == corev1.VolumeBound && ref != nil
-	goesWithClaim := isBound && pv.DeletionTimestamp != nil && !volume.DeletedWithoutVolume(pv)
-	if !goesWithClaim || p.reader.OnOtherNode(pv) {
+	isDeletedWithClaim := isBound && pv.DeletionTimestamp != nil && !volume.DeletedWithoutVolume(pv)
+	if !isDeletedWithClaim || p.reader.OnOtherNode(pv) {
 		return
 	}
-	if lost := p.delayOf(delay.AsReleased(pv), class); lost.Duration == 0 && lost.Err == nil {
+	if lost := p.delayOf(delay.AsReleased(pv), class); lost.Duration == 0 && lost.Err == nil { // It has no delay to lose.
 		return
 	}
 
@@ -102,11 +106,12 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 	if isRepeat {
 		return
 	}
+
 	claim := &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID},
 	}
 	p.events.Record(claim, eventDelayLost(pv))
-	p.events.Forget(claim.UID) // No handler of the deleter would free that memory.
+	p.events.Forget(claim.UID) // Nothing else in the deleter frees the recorder's memory of a PVC.
 }
 
 func eventDelayLost(pv *corev1.PersistentVolume) provisioning.Event {

@@ -22,8 +22,8 @@ import (
 const (
 	// backlogPause is the shortest time between two counts of the waiting volumes.
 	backlogPause = time.Second
-	// backlogRecheck is the longest time between two counts while many volumes wait, because a PVC
-	// with an old name or an upgrade of Kubernetes changes which of them are polled.
+	// backlogRecheck is the longest time between two counts while many volumes wait. Which volumes
+	// are polled can change without a signal, when a PVC is recreated or Kubernetes is upgraded.
 	backlogRecheck = time.Minute
 	// backlogRepeat is how often the version of Kubernetes is reread, and the pod's Warning is renewed.
 	backlogRepeat = eventTTL / 2
@@ -34,7 +34,8 @@ type backlog struct {
 	changed chan struct{}
 	// server is the version of Kubernetes, or nil while that is unknown.
 	server atomic.Pointer[version.Version]
-	// These are the earliest times for the next read and the next Warning. Only watchBacklog uses them.
+	// askServerAt is the earliest time to read the version again, and warnPodAt to warn the pod
+	// again. Only the goroutine of watchBacklog uses them.
 	askServerAt time.Time
 	warnPodAt   time.Time
 }
@@ -43,7 +44,7 @@ type backlog struct {
 func (b *backlog) requestCount() {
 	select {
 	case b.changed <- struct{}{}:
-	default:
+	default: // A count has already been requested.
 	}
 }
 
@@ -58,13 +59,14 @@ func (p *Protector) watchBacklog(ctx context.Context) {
 		case <-recheck:
 		}
 
-		p.readServerVersion(ctx)
-		waiting := p.inDelay()
+		p.refreshServerVersion(ctx)
+		waiting := p.pvsInDelay()
 		recheck = nil
 		if len(waiting) > guard.MaxPolled {
 			recheck = time.After(backlogRecheck)
-			p.warnOfBacklog(ctx, p.polled(waiting))
+			p.warnOfBacklog(ctx, p.filterPolled(waiting))
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-time.After(backlogPause):
@@ -72,11 +74,12 @@ func (p *Protector) watchBacklog(ctx context.Context) {
 	}
 }
 
-func (p *Protector) readServerVersion(ctx context.Context) {
+// refreshServerVersion reads the version of Kubernetes, unless the last attempt was too recent.
+func (p *Protector) refreshServerVersion(ctx context.Context) {
 	if time.Now().Before(p.backlog.askServerAt) {
 		return
 	}
-	p.backlog.askServerAt = time.Now().Add(backlogRecheck)
+	p.backlog.askServerAt = time.Now().Add(backlogRecheck) // This applies if the read fails.
 	ctx, cancel := context.WithTimeout(ctx, backlogRecheck)
 	defer cancel()
 
@@ -94,8 +97,8 @@ func (p *Protector) readServerVersion(ctx context.Context) {
 	p.backlog.askServerAt = time.Now().Add(backlogRepeat)
 }
 
-// inDelay returns this driver's PVs that wait for their delete delay, including those of other nodes.
-func (p *Protector) inDelay() (waiting []*corev1.PersistentVolume) {
+// pvsInDelay returns this driver's PVs that wait for their delete delay, including those of other nodes.
+func (p *Protector) pvsInDelay() (waiting []*corev1.PersistentVolume) {
 	for _, name := range p.undeleted() {
 		if pv := p.cache.PV(name); pv != nil && p.settings.OursPV(pv) && p.IsInDelay(pv) {
 			waiting = append(waiting, pv)
@@ -104,8 +107,8 @@ func (p *Protector) inDelay() (waiting []*corev1.PersistentVolume) {
 	return waiting
 }
 
-// polled filters waiting in place, and returns the PVs that kube-controller-manager polls.
-func (p *Protector) polled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
+// filterPolled filters waiting in place, and returns the PVs that kube-controller-manager polls.
+func (p *Protector) filterPolled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	server := p.backlog.server.Load()
 	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
 		return !guard.IsPolled(server, p.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
@@ -115,7 +118,7 @@ func (p *Protector) polled(waiting []*corev1.PersistentVolume) []*corev1.Persist
 // CountPolled returns the number of polled PVs for the gauge. With --node-deployment, each node counts
 // only its own, so that the sum is right.
 func (p *Protector) CountPolled() float64 {
-	return float64(len(slices.DeleteFunc(p.polled(p.inDelay()), p.reader.OnOtherNode)))
+	return float64(len(slices.DeleteFunc(p.filterPolled(p.pvsInDelay()), p.reader.OnOtherNode)))
 }
 
 // warnOfBacklog records a warning on each volume beyond the limit that has none yet, and on the pod.
@@ -132,6 +135,7 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 		Message:         "Too many delayed deletions: " + guard.TooManyPolled(len(polled)),
 	}
 
+	// The volumes beyond the limit are those that were released last. Each node warns only about its own.
 	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int {
 		return p.ReleasedAt(a).Compare(p.ReleasedAt(b))
 	})
@@ -152,7 +156,7 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 		if !p.states.get(pv.UID).backlogReported && p.correctedNow(pv).Sub(p.ReleasedAt(pv)) < eventTTL {
 			p.states.update(pv.UID, pv.Name, func(s *state) { s.backlogReported = true })
 			p.events.Record(pv, event)
-			p.forgetDeleted(pv)
+			p.forgetIfDeleted(pv)
 		}
 	}
 }

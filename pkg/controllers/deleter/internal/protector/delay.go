@@ -22,15 +22,15 @@ import (
 
 // AddDelay completes the facts about a released volume with its delete delay. Annotations that the
 // PV still has to get count as if it had them.
-func (p *Protector) AddDelay(f *guard.Facts) {
-	pv := f.Volume.PV
-	s := p.states.get(pv.UID)
-	if promised := s.applyTo(pv, f.Volume.Class); promised != pv {
-		f.Volume.PV = promised
-		f.Volume.Directory = directory.OfPV(promised)
+func (p *Protector) AddDelay(facts *guard.Facts) {
+	pv := facts.Volume.PV
+	pvState := p.states.get(pv.UID)
+	if annotated := pvState.applyTo(pv, facts.Volume.Class); annotated != pv {
+		facts.Volume.PV = annotated
+		facts.Volume.Directory = directory.OfPV(annotated)
 	}
-	f.Delay = p.settings.DeletionDelay(f.Volume.PV, f.Volume.Class, cmp.Or(s.releaseSeen, f.Now))
-	f.Postponement = p.postponement(pv, f.Now)
+	facts.Delay = p.settings.DeletionDelay(facts.Volume.PV, facts.Volume.Class, cmp.Or(pvState.releaseSeen, facts.Now))
+	facts.Postponement = p.postponement(pv, facts.Now)
 }
 
 // classOf returns the cached StorageClass of pv, or nil if there is none.
@@ -40,8 +40,8 @@ func (p *Protector) classOf(pv *corev1.PersistentVolume) *storagev1.StorageClass
 
 // delayOf returns the delete delay of pv, which has that class.
 func (p *Protector) delayOf(pv *corev1.PersistentVolume, class *storagev1.StorageClass) provisioning.DeletionDelay {
-	s := p.states.get(pv.UID)
-	return p.settings.DeletionDelay(s.applyTo(pv, class), class, cmp.Or(s.releaseSeen, time.Now()))
+	pvState := p.states.get(pv.UID)
+	return p.settings.DeletionDelay(pvState.applyTo(pv, class), class, cmp.Or(pvState.releaseSeen, time.Now()))
 }
 
 // IsInDelay reports whether the delete delay holds pv, according to the caches.
@@ -54,13 +54,14 @@ func (p *Protector) postponement(pv *corev1.PersistentVolume, now time.Time) tim
 	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }
 
-// correctedNow returns the time to compare with the release of pv and with the end of its delay.
+// correctedNow returns the current time, set back if the local clock is ahead of the API server's.
+// Use it for comparisons with the release of pv and with the end of its delay.
 func (p *Protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
 	now := time.Now()
 	return now.Add(-p.postponement(pv, now))
 }
 
-// ReleasedAt returns when pv was released or, if its status doesn't say, when this process saw that.
+// ReleasedAt returns when pv was released or, if its status doesn't say, when the release was seen.
 func (p *Protector) ReleasedAt(pv *corev1.PersistentVolume) time.Time {
 	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
 		return at.Time

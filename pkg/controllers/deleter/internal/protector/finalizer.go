@@ -39,11 +39,12 @@ func (p *Protector) changeFinalizer(
 	}
 	client := p.background
 	if missing != (annotations{}) {
-		// A restart can lose annotations that aren't written yet, so they take the faster client.
+		// A restart can lose annotations that aren't written yet, so they are sent with the faster
+		// client.
 		client = p.client
 	}
 
-	// This is read first, because the deleter forgets it as soon as the write has removed the PV.
+	// isErased is read first, because the deleter forgets a PV as soon as the write has removed it.
 	isErased := p.isErased(pv.UID)
 	err := p.pvFinalizers.Write(ctx, client, patch)
 	unblocksDeletion := change == volume.RemoveFinalizer && pv.DeletionTimestamp != nil
@@ -51,16 +52,16 @@ func (p *Protector) changeFinalizer(
 	case errors.Is(err, cluster.ErrGone):
 		return loop.Done(), err
 	case errors.Is(err, cluster.ErrNotGranted):
-		reported := p.states.get(pv.UID).denialReported
+		wasReported := p.states.get(pv.UID).denialReported
 		p.states.update(pv.UID, pv.Name, func(s *state) {
 			s.finalizerDenied = true
-			s.denialReported = reported || unblocksDeletion
+			s.denialReported = wasReported || unblocksDeletion
 		})
-		if unblocksDeletion && !reported {
+		if unblocksDeletion && !wasReported {
 			logger.Error(err, "Cannot remove the finalizer of a PersistentVolume that is being deleted")
 			p.events.Record(pv, provisioning.EventFinalizerNotRemoved(err))
 		}
-		return loop.Wait(), err
+		return loop.Wait(), err // RetryDenied queues the PV.
 	case apierrors.IsConflict(err):
 		logger.V(4).Info("The PersistentVolume has changed, trying again", "err", err)
 		return loop.Requeue(), err
@@ -77,14 +78,16 @@ func (p *Protector) changeFinalizer(
 	}
 	logger.V(2).Info("Changed the finalizer")
 	if unblocksDeletion && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete && !isErased {
+		// The PV goes away although its volume still exists and was meant to be deleted.
 		p.reportUnbound(ctx, pv)
 	}
 	return loop.Done(), nil
 }
 
-// recordCleared reports whether the Lease that records a PV's creation lets it lose the finalizer. A PV
-// that was changed to Retain must outlive that record, or a later process would recreate it with Delete.
-func (p *Protector) recordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
+// checkRecordCleared reports whether pv may lose its finalizer, and tells the user if that takes
+// long. A Lease may still record the CreateVolume call for pv. A PV that was changed to Retain must
+// outlive that record, because a later process would recreate the PV from it with the policy Delete.
+func (p *Protector) checkRecordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}

@@ -19,12 +19,12 @@ type delayHistory struct {
 	byClass map[string]seenDelays
 }
 
-// seenDelays are the distinct, read-only values that classes of one name have had. The latest is last.
+// seenDelays are the distinct values that classes of one name have had, oldest first. It is read-only.
 type seenDelays []seenDelay
 
 type seenDelay struct {
-	value string
-	class types.UID
+	value    string
+	classUID types.UID
 }
 
 // add notes the delay of the class, and reports whether it is a valid one that replaces another value.
@@ -39,10 +39,10 @@ func (h *delayHistory) add(class *storagev1.StorageClass) (isCorrection bool) {
 		h.byClass = map[string]seenDelays{}
 	}
 
-	before := h.byClass[class.Name]
-	others := slices.DeleteFunc(slices.Clone(before), func(seen seenDelay) bool { return seen.value == value })
+	earlier := h.byClass[class.Name]
+	others := slices.DeleteFunc(slices.Clone(earlier), func(seen seenDelay) bool { return seen.value == value })
 	h.byClass[class.Name] = append(others, seenDelay{value, class.UID})
-	return len(before) > 0 && before[len(before)-1].value != value && delay.IsValid(value)
+	return len(earlier) > 0 && earlier[len(earlier)-1].value != value && delay.IsValid(value)
 }
 
 // of returns the values of the class, which may be nil.
@@ -60,8 +60,8 @@ func (s seenDelays) includes(value string) bool {
 	return slices.ContainsFunc(s, func(seen seenDelay) bool { return lengthOf(seen.value) == lengthOf(value) })
 }
 
-// wasWithdrawn reports whether the value is an invalid one that this very class object has had. If a
-// controller recreates the class without the annotation, the UID differs, and nothing is withdrawn.
+// wasWithdrawn reports whether the value is invalid, and this same class object once had it. A class
+// that a controller has recreated without the annotation has another UID, so it withdraws nothing.
 func (s seenDelays) wasWithdrawn(value string, class *storagev1.StorageClass) bool {
 	return class != nil && slices.Contains(s, seenDelay{value, class.UID}) && !delay.IsValid(value)
 }

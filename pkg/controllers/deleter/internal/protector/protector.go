@@ -49,7 +49,7 @@ type Protector struct {
 	cache        lookup.Cache
 	settings     provisioning.Settings
 	client       kubernetes.Interface
-	background   kubernetes.Interface
+	background   kubernetes.Interface // It has its own rate limit, for requests that no PVC waits for.
 	pvFinalizers *cluster.PVFinalizers
 	events       *events.Recorder
 	provisioner  Provisioner
@@ -92,8 +92,8 @@ func New(cfg Config) (p *Protector, err error) {
 	return p, err
 }
 
-// phaseFlowOf groups the queue by phase, so that released PVs take turns with the bound ones, of which
-// thousands may need a patch at once.
+// phaseFlowOf uses the phase of a PV as its flow, which is a group that gets a fair share of the workers.
+// Thousands of bound PVs may need a patch at once, and the released ones must not wait behind them.
 func (p *Protector) phaseFlowOf(name string) (flow loop.Flow) {
 	if pv := p.cache.PV(name); pv != nil {
 		flow.Class = string(pv.Status.Phase)
@@ -101,7 +101,7 @@ func (p *Protector) phaseFlowOf(name string) (flow loop.Flow) {
 	return flow
 }
 
-// Run processes the queue until ctx is canceled. The next process repeats the requests that this cancels.
+// Run processes the queue until ctx is canceled. The next process repeats any interrupted request.
 func (p *Protector) Run(ctx context.Context) {
 	var watcher sync.WaitGroup
 	watcher.Go(func() { loop.Restart(ctx, "delayed volumes", p.watchBacklog) })
@@ -121,8 +121,8 @@ func (p *Protector) Forget(pv *corev1.PersistentVolume) {
 	p.states.forget(pv.UID)
 }
 
-// forgetDeleted drops the state of pv if its delete event came while that state was being updated.
-func (p *Protector) forgetDeleted(pv *corev1.PersistentVolume) {
+// forgetIfDeleted drops the state of pv if its delete event came while that state was being updated.
+func (p *Protector) forgetIfDeleted(pv *corev1.PersistentVolume) {
 	if p.reader.CachedPV(pv) == nil {
 		p.Forget(pv)
 	}

@@ -11,12 +11,13 @@ import (
 // state is what the protector remembers about the finalizer and the delete delay of one PV.
 type state struct {
 	pvName string
-	release
+	releaseState
 
-	// promised are the annotations that still have to be written to the PV.
-	promised annotations
-	// confirmedDelay is a value of the PV's delay annotation that counts despite delay.PredatesDays,
-	// because this process has seen the release, or a change of that value or of the class's.
+	// unwritten are the annotations that still have to be written to the PV.
+	unwritten annotations
+	// confirmedDelay is a value of the PV's delay annotation that this process has seen take effect:
+	// it saw the release, or a change of the delay on the PV or its class. That value needs no
+	// protection against an upgrade (see delay.PredatesDays).
 	confirmedDelay string
 	// lostDelayReported is set once an event has told the PVC that its PV is being deleted.
 	lostDelayReported bool
@@ -27,8 +28,8 @@ type state struct {
 	denialReported bool
 }
 
-// release is the part of the state that is reset when the PV is released again.
-type release struct {
+// releaseState is the part of the state that is reset when the PV is released again.
+type releaseState struct {
 	// releaseSeen is when this process saw the release.
 	releaseSeen time.Time
 	// foundReleased is set if the PV was already released when this process first saw it.
@@ -55,16 +56,16 @@ func (s *states) get(uid types.UID) state {
 func (s *states) update(uid types.UID, pvName string, change func(*state)) state {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed := s.byUID[uid]
-	changed.pvName = pvName
-	change(&changed)
-	if changed == (state{pvName: pvName}) {
+	updated := s.byUID[uid]
+	updated.pvName = pvName
+	change(&updated)
+	if updated == (state{pvName: pvName}) {
 		// Most bound volumes have nothing to remember, and must cost no memory.
 		delete(s.byUID, uid)
 	} else {
-		s.byUID[uid] = changed
+		s.byUID[uid] = updated
 	}
-	return changed
+	return updated
 }
 
 func (s *states) forget(uid types.UID) {

@@ -23,14 +23,14 @@ import (
 )
 
 // sync brings the finalizer and the annotations of a PersistentVolume (PV) up to date. Each write
-// carries the cached resource version, so it fails if the PV has changed, for instance in its reclaim
-// policy, and the next sync decides again.
+// carries the cached resource version. So it fails if the PV has changed, for instance in its
+// reclaim policy, and the next sync decides again.
 func (p *Protector) sync(ctx context.Context, name string) loop.Result {
 	pv := p.cache.PV(name)
 	if pv == nil || !p.settings.OursPV(pv) {
 		return loop.Done()
 	}
-	defer p.forgetDeleted(pv)
+	defer p.forgetIfDeleted(pv)
 	ctx = pvlog.NewContext(ctx, pv, p.reader.HandleOf(pv))
 
 	if next := p.protect(ctx, pv); next != loop.Done() {
@@ -48,9 +48,9 @@ func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 		return loop.Requeue()
 	}
 
-	missing := p.promise(pv, class)
-	if wait := p.delayOf(pv, class); wait.Holds(p.correctedNow(pv)) {
-		return p.protectDelayed(ctx, pv, wait, missing)
+	missing := p.rememberMissing(pv, class)
+	if deleteDelay := p.delayOf(pv, class); deleteDelay.Holds(p.correctedNow(pv)) {
+		return p.protectDelayed(ctx, pv, deleteDelay, missing)
 	}
 
 	change := volume.NeededFinalizerChange(pv)
@@ -59,34 +59,37 @@ func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 	switch {
 	case change == volume.KeepFinalizer && !needsAnnotations:
 		return loop.Done()
-	case change != volume.KeepFinalizer && !p.recordCleared(klog.FromContext(ctx), pv):
-		return loop.Requeue()
+	case change != volume.KeepFinalizer && !p.checkRecordCleared(klog.FromContext(ctx), pv):
+		return loop.Requeue() // The finalizer must stay for now.
 	}
-	next, _ := p.changeFinalizer(ctx, pv, change, missing)
+	next, _ := p.changeFinalizer(ctx, pv, change, missing) // It has reported the error.
 	return next
 }
 
-// classToFollow returns the class of pv, or nil. It asks the API server before a delay is shortened,
-// because the cached class may be older than a longer delay that an administrator has put on the PV.
+// classToFollow returns the class of pv, or nil if there is none. If the cached class would shorten
+// the PV's delay, the class is read from the API server. The cached class may be older than a longer
+// delay that an administrator has put on the PV.
 func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolume) (*storagev1.StorageClass, error) {
 	cached := p.classOf(pv)
-	wanted := p.promise(pv, cached).delay
+	wanted := p.rememberMissing(pv, cached).delay
 	if wanted != "" && isLonger(pv.Annotations[wellknown.AnnDeleteDelay], wanted) {
 		return p.LiveClass(ctx, pv)
 	}
 	return cached, nil
 }
 
-// protectDelayed prepares a PV that waits for its delete delay. With the finalizer, deleting the PV
-// deletes the volume, and with the annotation, the wait outlasts the class and --delete-delay. An
-// event announces the end of the delay only after that write has succeeded or was refused.
+// protectDelayed writes the finalizer and the delay annotation to a PV that waits for its delete
+// delay. The finalizer ensures that deleting the PV also deletes the volume. The annotation keeps
+// the delay in force if the class or --delete-delay goes away. Once the write has succeeded or was
+// refused, an event announces when the delay ends.
 func (p *Protector) protectDelayed(
-	ctx context.Context, pv *corev1.PersistentVolume, wait provisioning.DeletionDelay, missing annotations,
+	ctx context.Context, pv *corev1.PersistentVolume, deleteDelay provisioning.DeletionDelay, missing annotations,
 ) (next loop.Result) {
 	hasFinalizer := slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
-	if wait.Err == nil {
-		// A delay from the flag is recorded too. missingAnnotations has decided about invalid values.
-		missing.delay = delay.InHours(wait.Value)
+	if deleteDelay.Err == nil {
+		// The PV gets the delay that applies, even if it comes from --delete-delay. For an invalid
+		// delay, missing.delay already has the right value.
+		missing.delay = delay.InHours(deleteDelay.Value)
 	}
 	isAnnotated := missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
 
@@ -98,14 +101,15 @@ func (p *Protector) protectDelayed(
 			hasFinalizer = true
 			isAnnotated = true
 		case !apierr.Refused(err) && !errors.Is(err, cluster.ErrNotGranted):
+			// The write wasn't refused, so the event waits for a later sync.
 			return next
 		}
 	}
-	if wait.Err != nil { // The deleter warns about an invalid delay.
+	if deleteDelay.Err != nil { // The deleter warns about an invalid delay.
 		return next
 	}
 
-	event := provisioning.EventDelayed(pv.Name, wait, hasFinalizer)
+	event := provisioning.EventDelayed(pv.Name, deleteDelay, hasFinalizer)
 	event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
 	if !isAnnotated {
 		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
@@ -117,12 +121,12 @@ func (p *Protector) protectDelayed(
 	case err != nil: // RBAC allows the request, so an admission policy has refused it.
 		event.Message += ". The API server returned: " + err.Error()
 	}
-	p.announceDelay(ctx, pv, wait, event)
+	p.announceDelay(ctx, pv, deleteDelay, event)
 	return next
 }
 
-// removeStaleOptOut removes an opt-out from rebinding that was copied from an earlier PVC, once the PV
-// has been bound again.
+// removeStaleOptOut removes an annotation that keeps a recreated PVC from getting the PV back. If that
+// opt-out was copied from an earlier PVC, it no longer applies once the PV has been bound again.
 func (p *Protector) removeStaleOptOut(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	patch, isStale := rebind.StaleOptOutPatch(pv)
 	if !isStale || p.reader.OnOtherNode(pv) {

@@ -15,33 +15,35 @@ import (
 )
 
 // OnPV handles an informer event for a PersistentVolume (PV) of this driver, and queues the PV if its
-// finalizer or annotations need a change. old is nil if the PV is new to this process.
-func (p *Protector) OnPV(old, now *corev1.PersistentVolume) {
-	if old != nil {
-		hasNewDelay := old.Annotations[wellknown.AnnDeleteDelay] != now.Annotations[wellknown.AnnDeleteDelay]
-		if hasNewDelay || old.Status.Phase != corev1.VolumeReleased {
-			p.confirmDelay(now)
+// finalizer or annotations need a change. oldPV is nil if the PV is new to this process.
+func (p *Protector) OnPV(oldPV, newPV *corev1.PersistentVolume) {
+	if oldPV != nil {
+		hasNewDelay := oldPV.Annotations[wellknown.AnnDeleteDelay] != newPV.Annotations[wellknown.AnnDeleteDelay]
+		// This process sees the delay change, or may be seeing the release. Either way, the delay
+		// isn't left over from an older version of the sidecar.
+		if hasNewDelay || oldPV.Status.Phase != corev1.VolumeReleased {
+			p.confirmDelay(newPV)
 		}
 	}
-	p.review(now, p.classOf(now))
+	p.review(newPV, p.classOf(newPV))
 }
 
-// ReviewClasses is OnClass for all cached classes that have a delay, with one scan of the PVs instead of
-// one for each class. It returns those classes by name, and must be called before OnClass.
+// ReviewClasses does the work of OnClass for all cached classes that have a delay, with a single
+// scan of the PVs. It returns those classes by name, and must be called before OnClass.
 func (p *Protector) ReviewClasses() map[string]*storagev1.StorageClass {
-	cache, ok := p.cache.(classLister)
+	lister, ok := p.cache.(classLister)
 	if !ok {
 		return nil
 	}
 
 	classes := map[string]*storagev1.StorageClass{}
-	for _, class := range cache.Classes() {
+	for _, class := range lister.Classes() {
 		if _, hasDelay := delay.OfClass(class); hasDelay {
 			p.history.add(class)
 			classes[class.Name] = class
 		}
 	}
-	p.reviewPVsOf(classes, false)
+	p.reviewPVsOf(classes, false /* isCorrection */)
 	return classes
 }
 
@@ -51,14 +53,14 @@ func (p *Protector) OnClass(class *storagev1.StorageClass) {
 	p.reviewPVsOf(map[string]*storagev1.StorageClass{class.Name: class}, isCorrection)
 }
 
-// reviewPVsOf reviews this driver's PVs of the classes. isCorrection reports that a valid delay has
-// just replaced another value.
+// reviewPVsOf calls review for this driver's PVs of the classes. isCorrection reports that a valid
+// delay has just replaced another value on the class.
 func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCorrection bool) {
-	cache, ok := p.cache.(pvFinder)
+	finder, ok := p.cache.(pvFinder)
 	if !ok || len(classes) == 0 {
 		return
 	}
-	eachPV(cache, func(pv *corev1.PersistentVolume) {
+	eachPV(finder, func(pv *corev1.PersistentVolume) {
 		class := classes[storagehelpers.GetPersistentVolumeClass(pv)]
 		if class == nil || !p.settings.OursPV(pv) {
 			return
@@ -67,14 +69,14 @@ func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCo
 			p.confirmDelay(pv)
 		}
 		p.review(pv, class)
-		p.forgetDeleted(pv)
+		p.forgetIfDeleted(pv)
 	})
 }
 
-// OnRelease notes when a PV was released. old is nil if this process has not seen the object before.
-func (p *Protector) OnRelease(old, now *corev1.PersistentVolume) {
-	p.states.update(now.UID, now.Name, func(s *state) {
-		s.release = release{releaseSeen: time.Now(), foundReleased: old == nil}
+// OnRelease notes when a PV was released. oldPV is nil if this process has not seen the object before.
+func (p *Protector) OnRelease(oldPV, newPV *corev1.PersistentVolume) {
+	p.states.update(newPV.UID, newPV.Name, func(s *state) {
+		s.releaseState = releaseState{releaseSeen: time.Now(), foundReleased: oldPV == nil}
 	})
 }
 
@@ -84,10 +86,11 @@ func (p *Protector) OnDelayed(pv *corev1.PersistentVolume) {
 	p.backlog.requestCount()
 }
 
-// review queues pv if it has to be changed. class is nil if it is gone.
+// review queues pv if its finalizer or its annotations have to be changed, and warns if pv has lost
+// its delete delay. class is nil if the class is gone.
 func (p *Protector) review(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	p.warnOfLostDelay(pv, class)
-	missing := p.promise(pv, class)
+	missing := p.rememberMissing(pv, class)
 	_, hasStaleOptOut := rebind.StaleOptOutPatch(pv)
 	if missing != (annotations{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		p.queue.Add(pv.Name)
@@ -111,7 +114,7 @@ type classLister interface {
 	Classes() []*storagev1.StorageClass
 }
 
-// Both are found by type assertions, which would fail silently without these checks.
+// Both interfaces are found by type assertions. These checks keep the assertions from failing silently.
 var (
 	_ pvFinder    = (*cluster.Informers)(nil)
 	_ classLister = (*cluster.Informers)(nil)
@@ -122,6 +125,6 @@ var (
 func eachPV(pvs pvFinder, visit func(*corev1.PersistentVolume)) {
 	pvs.FindPVs(func(pv *corev1.PersistentVolume) bool {
 		visit(pv)
-		return false
+		return false // FindPVs collects nothing.
 	})
 }

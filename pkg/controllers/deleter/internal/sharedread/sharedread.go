@@ -14,21 +14,21 @@ type Group[T any] struct {
 	clock atomic.Uint64
 }
 
-// Do returns the result of a request for the key that began after Do was called. It waits for a
-// request that is already running, but discards its result, which may miss a change.
+// Do returns the result of a request for the key that began after Do was called. If an earlier
+// request is still running, Do waits for it but discards its result, which may miss a change.
 func (s *Group[T]) Do(key string, request func() (T, error)) (T, error) {
 	type answer struct {
 		began uint64
 		value T
 	}
-	for asked := s.clock.Add(1); ; {
+	for calledAt := s.clock.Add(1); ; {
 		result, err, _ := s.running.Do(key, func() (any, error) {
 			began := s.clock.Add(1)
 			value, err := request()
 			return answer{began, value}, err
 		})
-		if a, _ := result.(answer); a.began > asked {
-			return a.value, err
+		if got, _ := result.(answer); got.began > calledAt {
+			return got.value, err
 		}
 	}
 }
