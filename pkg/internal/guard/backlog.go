@@ -8,9 +8,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// MaxPolled is how many released PersistentVolumes kube-controller-manager may poll during their
-// delete delay before the sidecar warns. Each polled one costs it a request every 15 seconds. Its
-// default rate limit allows 300 in that time, and it needs the rest to bind the PVCs of all drivers.
+// MaxPolled is how many released PersistentVolumes (PVs) kube-controller-manager may poll during their
+// delete delay before the sidecar warns. Each polled PV costs a request every 15 seconds. The default
+// rate limit allows 300 requests in that time, and the rest is needed to bind the PVCs of all drivers.
 const MaxPolled = 150
 
 // IsPolled reports whether kube-controller-manager polls a waiting volume. server is the version of

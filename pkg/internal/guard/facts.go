@@ -22,11 +22,12 @@ type Facts struct {
 	Volume provisioning.Volume
 	// Delay says how long the volume is kept after its release.
 	Delay provisioning.DeletionDelay
-	// Postponement is added to Delay.Until if Now is ahead of the API server's clock.
+	// Postponement is how much later the delay ends because Now is ahead of the API server's clock.
 	Postponement time.Duration
+
 	// Claim is the PVC with the name in claimRef, whatever its UID. It is nil if there is none.
 	Claim *corev1.PersistentVolumeClaim
-	// Circumstances are what the provisioner knows about Claim, if that is pending.
+	// Circumstances are what the provisioner knows about Claim while Claim is pending.
 	Circumstances rebind.Circumstances
 	// Asking are the unbound PVCs of all namespaces that name the PV in volumeName.
 	Asking []*corev1.PersistentVolumeClaim
@@ -47,26 +48,28 @@ type Facts struct {
 // Clone is a volume that is being created as a copy of the judged one.
 type Clone struct {
 	Claim types.NamespacedName
-	// Until is when the clone stops holding its source. It is zero while Claim still waits for the copy.
+	// Until is when the clone stops protecting its source. It is zero while Claim still waits for
+	// the copy.
 	Until time.Time
 }
 
-// HadDelay reports whether the volume has had a delete delay, even one that was cut short. If so,
-// others may have begun to use its directory since external-provisioner would have deleted it.
+// HadDelay reports whether the volume has had a delete delay, even one that was cut short. During a
+// delay, other volumes may have begun to use its directory. external-provisioner, which has no
+// delay, would have deleted the volume before that.
 func (f *Facts) HadDelay() bool {
 	pv := f.Volume.PV
-	if pv.DeletionTimestamp != nil {
+	if pv.DeletionTimestamp != nil { // Deleting a PV ends its delay, but that delay still counts here.
 		pv = delay.AsReleased(pv)
 	}
-	applying := f.Settings.DeletionDelay(pv, f.Volume.Class, f.Now)
-	copied := provisioning.Settings{}.DeletionDelay(pv, nil, f.Now)
+	configured := f.Settings.DeletionDelay(pv, f.Volume.Class, f.Now)
+	annotatedOnPV := provisioning.Settings{}.DeletionDelay(pv, nil, f.Now)
 	isSet := func(d provisioning.DeletionDelay) bool { return d.Duration > 0 || d.Err != nil }
-	return isSet(applying) || isSet(copied)
+	return isSet(configured) || isSet(annotatedOnPV)
 }
 
 func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
 
-// Sought returns the volume in the form in which its twins are looked up.
+// Sought returns the volume with which to search for twins. Some twins count only after a delete delay.
 func (f *Facts) Sought() provisioning.Volume {
 	v := f.Volume
 	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() {
@@ -74,6 +77,7 @@ func (f *Facts) Sought() provisioning.Volume {
 		v.Directory = directory.Directory{}
 	}
 	if v.Directory.Family == directory.FileServer {
+		// A hand-written NFS PV counts as a twin only once a delay has ended.
 		v.Directory.AfterDelay = !f.isInDelay() && f.HadDelay()
 	}
 	return v
@@ -102,7 +106,7 @@ func ClaimOf(pv *corev1.PersistentVolume) types.NamespacedName {
 	return types.NamespacedName{}
 }
 
-// AsksByName reports whether the claim belongs in Facts.Asking of the PersistentVolume in its volumeName.
+// AsksByName reports whether the claim names a PV in volumeName and isn't bound, as in Facts.Asking.
 func AsksByName(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.VolumeName != "" && claim.Status.Phase != corev1.ClaimBound
 }

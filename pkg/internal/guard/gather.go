@@ -13,8 +13,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Crowd is the number of twins from which it is too costly to check each of them for every deletion.
-// The twins of a volume are the other volumes with the same handle or directory.
+// Crowd is the number of twins at which it becomes too costly to check all of them for every
+// deletion. The twins of a volume are the other volumes with the same handle or directory.
 const Crowd = 16
 
 // Objects look up the Kubernetes objects that decide whether a volume may be deleted. They may come
@@ -31,9 +31,10 @@ type Objects struct {
 	Asking        func(pvName string) []*corev1.PersistentVolumeClaim
 	AttachmentsOf func(pvName string) []*storagev1.VolumeAttachment
 
-	// Upcoming is Sharing for the volumes that have no PV yet. It and the following fields are optional.
+	// Upcoming is like Sharing, for volumes that have no PV yet. It and the following fields are
+	// optional.
 	Upcoming func(v provisioning.Volume) []provisioning.Volume
-	// Complete adds what no object shows to the facts about the volume, or about a twin.
+	// Complete adds the facts that no Kubernetes object shows. It is called for the volume and each twin.
 	Complete func(f *Facts)
 	// Circumstances returns what the provisioner knows about a pending PVC.
 	Circumstances func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances
@@ -49,15 +50,18 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 	}
 
 	sought := facts.Sought()
-	// After a start, all workers would list the same twins at once. If they take turns, the first one
-	// remembers the twin that stays longest, which may settle the verdict for the others.
+	// After a start, all workers would list the same twins at once, so they take turns. The first
+	// worker remembers the twin that stays longest, which may settle the verdict for the others. The
+	// methods of Holders that are called here accept a nil receiver.
 	defer o.Holders.takeTurn()()
-	group := peersOf(sought)
-	known, version := o.Holders.get(group, now)
-	if known.pvName != "" && known.pvName != v.Name {
-		longest := o.Volume(known.pvName)
-		isAsChosen := longest.PV != nil && Retains(longest.PV) == known.retained
-		if isAsChosen && sought.SharesData(longest) {
+
+	// Try the remembered twin alone, if it still shares the data and its Retain policy hasn't changed.
+	group := peerGroupOf(sought)
+	remembered, version := o.Holders.get(group, now)
+	if remembered.pvName != "" && remembered.pvName != v.Name {
+		longest := o.Volume(remembered.pvName)
+		isUnchanged := longest.PV != nil && Retains(longest.PV) == remembered.retained
+		if isUnchanged && sought.SharesData(longest) {
 			facts.Twins = []*Twin{o.twin(longest, now)}
 			if verdict := Judge(facts); verdict.needsNoOtherTwin() {
 				return facts, verdict
@@ -65,10 +69,11 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 		}
 	}
 
+	// Judge by all twins. If there are many, remember the one that stays longest.
 	facts.Twins = o.twins(sought, now)
 	if len(facts.Twins) >= Crowd {
 		longest := slices.MaxFunc(facts.Twins, facts.compareStay)
-		o.Holders.remember(group, holder{pvName: longest.Name, chosen: now, retained: longest.retains()}, version)
+		o.Holders.remember(group, holder{pvName: longest.Name, chosenAt: now, retained: longest.retains()}, version)
 	}
 	return facts, Judge(facts)
 }
@@ -76,9 +81,9 @@ func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
 // needsNoOtherTwin reports whether a verdict that was reached with only one twin is final. Another
 // twin could prevent a deletion, make a warning unnecessary, or take over the data at once.
 func (v Verdict) needsNoOtherTwin() bool {
-	isReport := v.Action == Keep && v.Warns
-	awaitsRemoval := v.Action == AwaitSidecar && v.Twin != nil
-	return v.Action != Delete && !isReport && !awaitsRemoval
+	warnsOfLeak := v.Action == Keep && v.Warns
+	waitsForTwin := v.Action == AwaitSidecar && v.Twin != nil
+	return v.Action != Delete && !warnsOfLeak && !waitsForTwin
 }
 
 // ownFacts gathers the facts that concern only v.
@@ -101,7 +106,7 @@ func (o Objects) ownFacts(v provisioning.Volume, now time.Time) Facts {
 }
 
 func (o Objects) twins(v provisioning.Volume, now time.Time) (twins []*Twin) {
-	// These come first, because a volume stops being upcoming once Sharing knows its PV.
+	// Upcoming is asked first. In the other order, a volume that gets its PV meanwhile would be missed.
 	if o.Upcoming != nil {
 		for _, upcoming := range o.Upcoming(v) {
 			twins = append(twins, &Twin{Volume: upcoming})
@@ -117,7 +122,7 @@ func (o Objects) twins(v provisioning.Volume, now time.Time) (twins []*Twin) {
 
 func (o Objects) twin(v provisioning.Volume, now time.Time) *Twin {
 	if v.Directory.Family == directory.StaticNFS { // No driver deletes it, so it always needs its data.
-		return &Twin{Volume: v, held: Verdict{Action: Ignore}}
+		return &Twin{Volume: v, ownVerdict: Verdict{Action: Ignore}}
 	}
 	return NewTwin(o.ownFacts(v, now))
 }

@@ -14,8 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// These guards have names in Go because the command explain arranges its checks around them. It prints
-// the types of all guards, so each of them is API.
+// The command explain refers to these guards by name. It prints the type of every guard, so each is API.
 const (
 	DriverMatches  = "DriverMatches"
 	RecordCleared  = "RecordCleared"
@@ -29,16 +28,17 @@ type guard struct {
 	kind string
 	// statement says what is true if the guard lets the volume pass.
 	statement string
-	// reason and action go into the Verdict if the guard holds the volume, unless judge sets others.
+	// reason and action are the defaults for the Verdict if the guard holds the volume.
 	reason string
 	action Action
+
 	// annotations are the PV annotations that judge reads. The cache may drop those that no guard names.
 	annotations []string
 	// notForTwins skips the guard when the volume is judged as a twin (another volume with the same
 	// handle or directory). It is set for the check of the driver, and for the guards about sharing.
 	notForTwins bool
-	// appliesToCleanup is set if the guard also keeps the cleanup of lost nodes from removing the PV.
-	// That calls no driver, so the guards that protect others from DeleteVolume don't concern it.
+	// appliesToCleanup is set if the guard also applies when the PV of a lost node is removed. That
+	// cleanup calls no driver, so it skips the guards that only protect others from DeleteVolume.
 	appliesToCleanup bool
 	// judge returns a Verdict with a Cause if the guard holds the volume.
 	judge func(f *Facts) Verdict
@@ -62,7 +62,8 @@ var guards = slices.Concat(
 			reason: "DeleteDelay", action: AwaitDelay, appliesToCleanup: true, judge: delayOver,
 			annotations: []string{wellknown.AnnDeleteDelay, wellknown.AnnTemporary, wellknown.AnnBetaStorageClass},
 		},
-		// Only a volume's own node rebinds it. If that is lost, the PVC has to wait for the cleanup.
+		// Only a volume's own node can give the volume back to a PVC. If that node is lost, the PVC
+		// waits for the cleanup, so this guard must not block the cleanup.
 		{
 			kind: "NoClaimToRebind", statement: "no pending PVC with its old name might get it back",
 			reason: ReasonRebind, action: AwaitUser, appliesToCleanup: false, judge: noClaimToRebind,
@@ -84,7 +85,8 @@ var guards = slices.Concat(
 			kind: "ClonesFinished", statement: "no clone of the volume is being created",
 			reason: "CloneSource", action: AwaitSidecar, appliesToCleanup: false, judge: clonesFinished,
 		},
-		// These two come last, because a PersistentVolume that is removed no longer protects its directory.
+		// These two come last, because they may remove the PV, which then no longer protects its
+		// directory.
 		{
 			kind: "DirectoryUnshared", statement: "no other volume has its directory",
 			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: directoryUnshared,
@@ -119,18 +121,18 @@ func (g *guard) check() provisioning.Check {
 }
 
 // Judge returns the verdict of the first guard that holds the volume.
-func Judge(f Facts) Verdict { return judge(&f, func(*guard) bool { return true }) }
+func Judge(f Facts) Verdict { return firstVerdict(&f, func(*guard) bool { return true }) }
 
-// JudgeCleanup is Judge for the removal of a PV whose nodes are gone. Of the Objects, it needs only
-// Settings, Claim, Asking and AttachmentsOf.
+// JudgeCleanup decides whether a PV whose nodes are gone may be removed. Of the Objects, it needs
+// only Settings, Claim, Asking and AttachmentsOf.
 func (o Objects) JudgeCleanup(v provisioning.Volume, now time.Time) Verdict {
 	f := o.ownFacts(v, now)
-	return judge(&f, func(g *guard) bool { return g.appliesToCleanup })
+	return firstVerdict(&f, func(g *guard) bool { return g.appliesToCleanup })
 }
 
 func appliesToTwins(g *guard) bool { return !g.notForTwins }
 
-func judge(facts *Facts, applies func(*guard) bool) Verdict {
+func firstVerdict(facts *Facts, applies func(*guard) bool) Verdict {
 	for i := range guards {
 		g := &guards[i]
 		if !applies(g) {
@@ -153,8 +155,8 @@ func driverMatches(f *Facts) Verdict {
 	if f.Settings.OursPV(pv) {
 		return Verdict{}
 	}
-	switch provisioner, known := pv.Annotations[wellknown.AnnProvisionedBy]; {
-	case known && !f.Settings.Serves(provisioner):
+	switch provisioner, isProvisioned := pv.Annotations[wellknown.AnnProvisionedBy]; {
+	case isProvisioned && !f.Settings.Serves(provisioner):
 		return Verdict{Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", provisioner, driver)}
 	case pv.Spec.CSI != nil:
 		return Verdict{Cause: fmt.Errorf("its driver is %q, and this is driver %q", pv.Spec.CSI.Driver, driver)}
@@ -201,8 +203,9 @@ func delayOver(f *Facts) Verdict {
 	if !f.isInDelay() {
 		return Verdict{}
 	}
-	// If a twin has Retain, the data stays anyway, and that twin might be gone after the delay. So the
-	// delay is skipped, unless the class rebinds, because a recreated PVC then needs the PV itself.
+	// If a twin has the policy Retain, the data stays anyway. Waiting would even be a risk, because
+	// that twin might be gone after the delay. So the delay is skipped, unless the class lets a
+	// recreated PVC get its volume back (rebinding). That PVC needs the PV itself.
 	if f.isRetainedByTwin() && !rebind.Enabled(f.Volume.Class) {
 		return Verdict{}
 	}
@@ -236,7 +239,8 @@ func detached(f *Facts) Verdict {
 	return Verdict{Cause: cause, Attachment: a}
 }
 
-// clonesFinished protects a clone's source whose PVC finalizer another sidecar has removed too early.
+// clonesFinished holds a volume while it is being cloned. A finalizer on the source PVC normally
+// prevents that case, but another sidecar may have removed the finalizer too early.
 func clonesFinished(f *Facts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {

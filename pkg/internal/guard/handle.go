@@ -12,46 +12,47 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs), called
-// its twins. If all of them are due, which means ready for deletion, each gets its own DeleteVolume
-// call. Twins that also share a directory are left to directoryUnshared.
+// volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs),
+// called its twins. If all twins are ready for deletion too, each gets its own DeleteVolume call.
+// Twins that also share a directory are left to directoryUnshared.
 func volumeUnshared(f *Facts) Verdict {
-	twin := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDue() })
+	twin := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDeletable() })
 	if twin == nil {
 		return Verdict{}
 	}
 
-	shares := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, twin.Name)
+	sharedData := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, twin.Name)
 	switch {
 	case twin.retains():
-		return Verdict{Action: Keep, Twin: twin, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
+		return Verdict{Action: Keep, Twin: twin, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", sharedData)}
 	case !f.inheritsHandle(twin):
-		return awaitTwin(twin, shares)
+		return awaitTwin(twin, sharedData)
 	case detached(f).Cause != nil, clonesFinished(f).Cause != nil:
-		// One of the next two guards will hold the volume. Without its PV, the twin wouldn't wait.
+		// The volume is still attached or being cloned, so a later guard will block the deletion. Handing
+		// the volume over would remove this PV, and the twin wouldn't wait for either of those.
 		return Verdict{}
 	}
 	return Verdict{Action: HandOver, Twin: twin, Cause: fmt.Errorf(
-		"%s, and is deleted with the last one that has it", shares)}
+		"%s, and is deleted with the last one that has it", sharedData)}
 }
 
 // inheritsHandle reports whether the twin is in use, and will later get the same DeleteVolume call
 // that the judged volume would get now.
-func (f *Facts) inheritsHandle(t *Twin) bool {
-	if t.beingCreated() || t.leaving || f.kinshipOf(t) != sameHandle {
+func (f *Facts) inheritsHandle(twin *Twin) bool {
+	if twin.beingCreated() || twin.leaving || f.overlapWith(twin) != sameHandle {
 		return false
 	}
-	stays := t.PV.Status.Phase == corev1.VolumeBound && t.PV.DeletionTimestamp == nil
-	deletes := t.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-	if !stays || !deletes {
+	isInUse := twin.PV.Status.Phase == corev1.VolumeBound && twin.PV.DeletionTimestamp == nil
+	hasDeletePolicy := twin.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	if !isInUse || !hasDeletePolicy {
 		return false
 	}
 	call := deleteCallOf(f.Volume)
-	return !call.secretUnknown && call == deleteCallOf(t.Volume)
+	return !call.secretUnknown && call == deleteCallOf(twin.Volume)
 }
 
-// deleteCall is what determines a DeleteVolume call, apart from the handle. The Secret matters because
-// a static PV lacks it, and another Secret may name another storage system.
+// deleteCall is what determines a DeleteVolume call, apart from the handle. The Secret matters,
+// because a static PV has none, and a different Secret may name a different storage system.
 type deleteCall struct {
 	class         string
 	provisioner   string
@@ -60,7 +61,7 @@ type deleteCall struct {
 }
 
 func deleteCallOf(v provisioning.Volume) deleteCall {
-	secret, _, err := volume.DeletionSecret(v.PV, v.Class, nil)
+	secret, _, err := volume.DeletionSecret(v.PV, v.Class, nil /* claim */)
 	return deleteCall{
 		class:         storagehelpers.GetPersistentVolumeClass(v.PV),
 		provisioner:   v.PV.Annotations[wellknown.AnnProvisionedBy],

@@ -29,8 +29,8 @@ const (
 	Rejected
 	// Extra is a second volume for a claim that another process has served.
 	Extra
-	// Unclaimed is a volume whose claim no longer needs it. Saving its PersistentVolume erases it,
-	// because Kubernetes releases that immediately.
+	// Unclaimed is a volume whose claim no longer needs it. Saving its PersistentVolume would erase
+	// it, because Kubernetes releases that PersistentVolume immediately.
 	Unclaimed
 )
 
@@ -51,12 +51,14 @@ const (
 )
 
 // Judge decides whether the provisioner may erase the volume. The first case that matches applies.
-// Retain alone protects neither an Extra volume nor one that lacks its content source.
+// The policy Retain alone protects neither an Extra volume nor one that lacks its content source.
 //
-// Two more checks follow Erase, and are left to the provisioner. Whether a PersistentVolume uses the
-// data can change at any time, so it is read right before DeleteVolume. And an unattended operation,
-// whose PVC another provisioner may have served, doesn't delete. But it must continue while its PVC
-// needs a volume: keeping the volume would end it, and the next operation wouldn't be unattended.
+// After Erase, the provisioner makes two more checks itself. First, it reads whether a PersistentVolume
+// uses the data. That can change at any time, so the read comes right before DeleteVolume.
+//
+// Second, it deletes nothing for an unattended operation, which is one whose PVC another provisioner
+// may have served. Judge can't keep that volume, because keeping it ends the operation. While the
+// PVC needs a volume, a new operation would then begin, which wouldn't count as unattended.
 func (l Leftover) Judge() Fate {
 	plan := l.Operation.Plan
 	switch {

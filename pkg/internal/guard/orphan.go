@@ -10,21 +10,21 @@ import (
 // PVC no longer needs. The provisioner normally repeats the request to clean up that volume.
 type Orphan struct {
 	Operation provisioning.Operation
-	// Volume is the one that its request asks for. It has a handle if a call has returned one.
+	// Volume is the volume that the request asks for. It has a handle if a call has returned one.
 	Volume provisioning.Volume
 	// Others are the volumes of PersistentVolumes that may have the same handle or directory.
 	Others []provisioning.Volume
 }
 
-// End returns the state machine's input that ends the operation, or nil if the request may be
-// repeated. A repeat can't help to clean up storage that is reused, because Leftover.Judge keeps it.
-// And some drivers copy the data source again at each call, overwriting the files that are there.
+// End returns the state machine's input that ends the operation, or nil if the request may be repeated.
 func (o Orphan) End() provisioning.Input {
 	parameter := provisioning.ReusingParameter(o.Operation.Plan.Request.GetParameters())
 	if parameter == "" {
 		return o.endIfKept()
 	}
 
+	// The request reuses existing storage, which Leftover.Judge would keep, so a repeat can't clean it up.
+	// A repeat can even do harm: some drivers copy the data source again, and overwrite the files there.
 	// The administrator is told to look for the volume, unless a PV certainly takes care of its directory.
 	for _, other := range o.Others {
 		if HoldsDirectory(other, o.Volume) {
@@ -39,9 +39,10 @@ func (o Orphan) End() provisioning.Input {
 	}
 }
 
-// endIfKept ends an operation whose handle shows that its volume would be kept. Such an operation is
-// unfinished because its call overlapped the deletion of that handle, so a repeat would recreate the
-// volume, only to leak it. The first call may have done that already, so the volume is reported.
+// endIfKept ends the operation if its handle shows that the volume would be kept, and otherwise
+// returns nil. An operation that has a handle is unfinished because its call overlapped a deletion
+// of that handle. A repeat would recreate the volume, only to leak it. The first call may have
+// recreated the volume already, so the volume is reported.
 func (o Orphan) endIfKept() provisioning.Input {
 	leftover := o.leftover()
 	if leftover.Handle == "" || leftover.Judge() == Erase {

@@ -13,8 +13,8 @@ const ReasonRebind = "ClaimMayRebind"
 // noClaimToRebind keeps a volume for a PVC that was recreated before the delete delay ended, however
 // late the sidecar processes that PVC.
 func noClaimToRebind(f *Facts) Verdict {
-	claim := rebind.Facts{Settings: f.Settings, Claim: f.Claim, Class: f.Volume.Class, Circumstances: f.Circumstances}
-	if !rebind.MayGet(claim, rebind.Volume{PV: f.Volume.PV, Delay: f.Delay}) {
+	claimFacts := rebind.Facts{Settings: f.Settings, Claim: f.Claim, Class: f.Volume.Class, Circumstances: f.Circumstances}
+	if !rebind.MayGet(claimFacts, rebind.Volume{PV: f.Volume.PV, Delay: f.Delay}) {
 		return Verdict{}
 	}
 	return Verdict{Cause: fmt.Errorf(

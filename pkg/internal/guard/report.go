@@ -14,13 +14,13 @@ import (
 // This file decides whether and how a volume that stays in the storage system is reported. A report is
 // a Warning event, a log message and metrics that ask an administrator to look for the volume.
 
-// HoldsData reports whether it is certain that holder has the handle of v, or looks after its directory.
+// HoldsData reports whether holder certainly has the handle of v, or retains or deletes its directory.
 func HoldsData(holder, v provisioning.Volume) bool {
 	return holder.Handle == v.Handle || HoldsDirectory(holder, v)
 }
 
-// BoundHolder returns one of the others whose Bound PersistentVolume has the data of v. An Available
-// one doesn't count, because it can vanish without a report.
+// BoundHolder returns one of the others that has the data of v and a Bound PersistentVolume (PV). An
+// Available PV doesn't count, because it can vanish without a report.
 func BoundHolder(v provisioning.Volume, others []provisioning.Volume) (_ provisioning.Volume, found bool) {
 	for _, other := range others {
 		isBound := other.PV != nil && other.PV.Status.Phase == corev1.VolumeBound
@@ -63,6 +63,7 @@ func ReuseWarning(v provisioning.Volume) string {
 // mayBeReused reports whether a later claim can get the directory of a PersistentVolume. It doesn't
 // ask the StorageClass, which may have been deleted or replaced.
 func mayBeReused(v provisioning.Volume) bool {
+	// A path that contains the generated name of the PV can't be given to another PVC.
 	hasGeneratedName := v.PV.Annotations[wellknown.AnnProvisionedBy] != ""
 	isUnique := hasGeneratedName && strings.Contains(v.Directory.Path, v.Name)
 	return v.Directory.Known && !isUnique

@@ -11,12 +11,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Twin is another volume with the same handle or directory as the one being judged, so DeleteVolume
-// for one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
+// Twin is another volume with the same handle or directory as the one being judged, so DeleteVolume for
+// one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
 type Twin struct {
 	provisioning.Volume
-	// held is the twin's verdict by the guards that concern only itself, whichever provisioner it has.
-	held Verdict
+	// ownVerdict comes from the guards (the conditions for DeleteVolume) that concern only the twin
+	// itself. It doesn't depend on which provisioner the twin belongs to.
+	ownVerdict Verdict
 	// leaving reports that the deleter is removing the twin's PV, and won't call DeleteVolume for it.
 	leaving bool
 	// vanishing reports that the twin's PV is about to go without DeleteVolume, and isn't attached.
@@ -26,18 +27,18 @@ type Twin struct {
 // NewTwin judges a volume that has a PersistentVolume as the twin of another.
 func NewTwin(f Facts) *Twin {
 	return &Twin{
-		Volume:    f.Volume,
-		held:      judge(&f, appliesToTwins),
-		leaving:   f.Leaving,
-		vanishing: HasGivenUp(f.Volume.PV) && f.Attachment == nil,
+		Volume:     f.Volume,
+		ownVerdict: firstVerdict(&f, appliesToTwins),
+		leaving:    f.Leaving,
+		vanishing:  HasGivenUp(f.Volume.PV) && f.Attachment == nil,
 	}
 }
 
 // HasGivenUp reports whether a PV is about to vanish, and will neither use nor delete its directory.
 func HasGivenUp(pv *corev1.PersistentVolume) bool {
-	deletes := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
+	hasDeletePolicy := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
 	released := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
-	return deletes && released && volume.DeletedWithoutVolume(pv)
+	return hasDeletePolicy && released && volume.DeletedWithoutVolume(pv)
 }
 
 // Retains reports whether the reclaim policy of pv is Retain.
@@ -49,57 +50,59 @@ func (t *Twin) beingCreated() bool { return t.PV == nil }
 
 func (t *Twin) retains() bool { return !t.beingCreated() && Retains(t.PV) }
 
-// isDue reports whether the twin is due: its own guards permit its deletion, so nobody needs its data.
-func (t *Twin) isDue() bool { return !t.beingCreated() && t.held.Action == Delete }
+// isDeletable reports whether the twin's own guards permit its deletion, so nobody needs its data.
+func (t *Twin) isDeletable() bool { return !t.beingCreated() && t.ownVerdict.Action == Delete }
 
-// kinship is how a twin shares the data of the judged volume. Each has a guard of its own.
-type kinship int
+// overlap is how a twin shares the data of the judged volume. A separate guard handles each kind.
+type overlap int
 
 const (
 	// doubtful means that the twin might have the same directory, so DeleteVolume might erase it.
-	doubtful kinship = iota
+	doubtful overlap = iota
 	sameHandle
 	sameDirectory
 )
 
-func (f *Facts) kinshipOf(t *Twin) kinship {
+func (f *Facts) overlapWith(twin *Twin) overlap {
 	switch {
-	case f.Volume.Directory.Erases(t.Directory): // This comes first, so that a directory is deleted only once.
+	case f.Volume.Directory.Erases(twin.Directory): // This comes first, so that a directory is deleted only once.
 		return sameDirectory
-	case t.Handle == f.Volume.Handle:
+	case twin.Handle == f.Volume.Handle:
 		return sameHandle
 	}
 	return doubtful
 }
 
-// longestStaying returns the matching twin of that kinship that stays longest, or nil if none matches.
-func (f *Facts) longestStaying(k kinship, matches func(*Twin) bool) (found *Twin) {
-	for _, t := range f.Twins {
-		if f.kinshipOf(t) != k || !matches(t) {
+// longestStaying returns the matching twin of that kind that stays longest, or nil if none matches.
+func (f *Facts) longestStaying(kind overlap, matches func(*Twin) bool) (found *Twin) {
+	for _, twin := range f.Twins {
+		if f.overlapWith(twin) != kind || !matches(twin) {
 			continue
 		}
-		if found == nil || f.compareStay(t, found) > 0 {
-			found = t
+		if found == nil || f.compareStay(twin, found) > 0 {
+			found = twin
 		}
 	}
 	return found
 }
 
-// compareStay orders twins by how long they will have the data. Each process finds the same order.
+// compareStay orders twins by how long they will have the data, and is positive if a stays longer. The
+// first criterion that differs decides, and true ranks above false. Each process finds the same order.
 func (f *Facts) compareStay(a, b *Twin) int {
 	return cmp.Or(
-		cmp.Compare(f.kinshipOf(a), f.kinshipOf(b)),
+		cmp.Compare(f.overlapWith(a), f.overlapWith(b)),
 		compareBool(a.retains(), b.retains()),
 		compareBool(f.inheritsHandle(a), f.inheritsHandle(b)),
 		compareBool(f.willDelete(a), f.willDelete(b)),
-		compareBool(!a.isDue(), !b.isDue()),
-		compareDue(a.Volume, b.Volume),
+		compareBool(!a.isDeletable(), !b.isDeletable()),
+		compareDeletionOrder(a.Volume, b.Volume),
 	)
 }
 
-// compareDue orders volumes that are due together. The greatest stays, and deletes the directory. Its
-// DeleteVolume must keep the most, or files that were to be archived or retained would be erased.
-func compareDue(a, b provisioning.Volume) int {
+// compareDeletionOrder orders volumes that are deletable at the same time. The greatest goes last,
+// and deletes the directory. That must be the volume whose onDelete setting keeps the most. Any
+// other would erase files that were to be archived or retained.
+func compareDeletionOrder(a, b provisioning.Volume) int {
 	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
 
@@ -118,103 +121,115 @@ func (f *Facts) isRetainedByTwin() bool {
 	if len(f.Twins) == 0 {
 		return false
 	}
-	// A doubtful twin decides only if there is no other: a volume that is handed over is deleted after all.
-	isCertain := func(t *Twin) bool { return f.kinshipOf(t) != doubtful }
+	// A doubtful twin counts only if all twins are doubtful. A certain twin could take the volume
+	// over, and would then delete the data after all.
+	isCertain := func(twin *Twin) bool { return f.overlapWith(twin) != doubtful }
 	allDoubtful := !slices.ContainsFunc(f.Twins, isCertain)
-	return slices.ContainsFunc(f.Twins, func(t *Twin) bool { return t.retains() && (allDoubtful || isCertain(t)) })
+	return slices.ContainsFunc(f.Twins, func(twin *Twin) bool { return twin.retains() && (allDoubtful || isCertain(twin)) })
 }
 
-// awaitTwin returns the verdict for a volume that waits until a twin is gone or due. shares begins the
-// message, and says what the two have in common.
-func awaitTwin(t *Twin, shares string) Verdict {
-	verdict := Verdict{Twin: t, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", shares)}
+// awaitTwin returns the verdict for a volume that waits until a twin is gone or deletable.
+// sharedData begins the message, and says what the two have in common.
+func awaitTwin(twin *Twin, sharedData string) Verdict {
+	verdict := Verdict{Twin: twin, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", sharedData)}
 	switch {
-	case t.beingCreated():
+	case twin.beingCreated():
 		verdict.Action = AwaitSidecar
 		verdict.MayBeDeleting = true
-	case t.vanishing:
+	case twin.vanishing:
 		verdict.Action = AwaitSidecar
 		verdict.Warns = false
-	case t.held.Action == AwaitDelay:
-		verdict = Verdict{Twin: t, Action: AwaitDelay, Reason: t.held.Reason, Until: t.held.Until, Warns: t.held.Warns}
-		verdict.Cause = fmt.Errorf("%s, which waits for its delete delay", shares)
-	case t.held.Waits(): // The volume waits in the same way as its twin.
-		verdict = Verdict{Twin: t, Action: t.held.Action, Cause: fmt.Errorf("%s, which is held: %w", shares, t.held.Cause)}
+	case twin.ownVerdict.Action == AwaitDelay:
+		verdict = Verdict{
+			Twin: twin, Action: AwaitDelay,
+			Reason: twin.ownVerdict.Reason, Until: twin.ownVerdict.Until, Warns: twin.ownVerdict.Warns,
+		}
+		verdict.Cause = fmt.Errorf("%s, which waits for its delete delay", sharedData)
+	case twin.ownVerdict.Waits(): // The volume waits in the same way as its twin.
+		verdict = Verdict{Twin: twin, Action: twin.ownVerdict.Action, Cause: fmt.Errorf(
+			"%s, which is held: %w", sharedData, twin.ownVerdict.Cause)}
 	}
 	return verdict
 }
 
-// directoryUnshared lets only the last volume of a directory delete it, because drivers fail at a
-// second DeleteVolume, or remove the archive that the first has made.
+// directoryUnshared lets only the last volume of a directory delete it. At a second DeleteVolume,
+// drivers fail, or remove the archive that the first call has made.
 func directoryUnshared(f *Facts) Verdict {
-	find := func(matches func(*Twin) bool) *Twin {
-		return f.longestStaying(sameDirectory, func(t *Twin) bool { return !t.vanishing && matches(t) })
+	findTwin := func(matches func(*Twin) bool) *Twin {
+		return f.longestStaying(sameDirectory, func(twin *Twin) bool { return !twin.vanishing && matches(twin) })
 	}
-	verdict := func(action Action, t *Twin, because string) Verdict {
-		return Verdict{Action: action, Twin: t, Cause: fmt.Errorf(
-			"directory %q is also used by PersistentVolume %s, %s", f.Volume.Directory, t.Name, because)}
+	newVerdict := func(action Action, twin *Twin, because string) Verdict {
+		return Verdict{Action: action, Twin: twin, Cause: fmt.Errorf(
+			"directory %q is also used by PersistentVolume %s, %s", f.Volume.Directory, twin.Name, because)}
 	}
 
-	if t := find((*Twin).retains); t != nil {
-		return verdict(Keep, t, "whose reclaim policy is Retain")
+	if twin := findTwin((*Twin).retains); twin != nil {
+		return newVerdict(Keep, twin, "whose reclaim policy is Retain")
 	}
-	if t := find(f.mayTakeOver); t != nil {
-		return verdict(HandOver, t, "and is deleted with the last one that has it")
+	if twin := findTwin(f.mayTakeOver); twin != nil {
+		return newVerdict(HandOver, twin, "and is deleted with the last one that has it")
 	}
-	// A twin that is being created can't take over. If that failed, nobody would delete the directory.
-	if t := find((*Twin).beingCreated); t != nil {
-		return Verdict{Action: AwaitSidecar, Twin: t, MayBeDeleting: true, Cause: fmt.Errorf(
+	// A twin that is being created can't take over. If it failed, nobody would delete the directory.
+	if twin := findTwin((*Twin).beingCreated); twin != nil {
+		return Verdict{Action: AwaitSidecar, Twin: twin, MayBeDeleting: true, Cause: fmt.Errorf(
 			"the deletion waits while the volume of PVC %s is being created in the same directory, %q",
-			t.Claim, f.Volume.Directory)}
+			twin.Claim, f.Volume.Directory)}
 	}
 
-	// This twin would delete the directory, but can't take it over, because it goes first or keeps less.
-	if t := find(f.willDelete); t != nil {
-		if t.leaving || t.isDue() {
-			return verdict(AwaitSidecar, t, "and is deleted when that one is gone")
+	// This twin would delete the directory, but mayTakeOver has rejected it: it goes first, or its
+	// onDelete keeps less. The volume waits until that twin is gone.
+	if twin := findTwin(f.willDelete); twin != nil {
+		if twin.leaving || twin.isDeletable() {
+			return newVerdict(AwaitSidecar, twin, "and is deleted when that one is gone")
 		}
-		return verdict(AwaitUser, t, "whose onDelete keeps less of it, so this volume waits until that one is gone")
+		return newVerdict(AwaitUser, twin, "whose onDelete keeps less of it, so this volume waits until that one is gone")
 	}
-	if t := find(func(t *Twin) bool { return !t.isDue() }); t != nil {
-		v := verdict(Keep, t, "which only uses it or belongs to another provisioner, so no volume will delete it")
-		v.Warns = true
-		return v
+
+	// This twin needs the data but won't delete it. The volume is kept, and reported as a leak.
+	if twin := findTwin(func(twin *Twin) bool { return !twin.isDeletable() }); twin != nil {
+		verdict := newVerdict(Keep, twin,
+			"which only uses it or belongs to another provisioner, so no volume will delete it")
+		verdict.Warns = true
+		return verdict
 	}
 	return Verdict{}
 }
 
 // willDelete reports whether this sidecar deletes the directory if the twin is the last to have it.
-func (f *Facts) willDelete(t *Twin) bool {
-	if t.beingCreated() || !t.Directory.Known || !f.Settings.OursPV(t.PV) {
+func (f *Facts) willDelete(twin *Twin) bool {
+	if twin.beingCreated() || !twin.Directory.Known || !f.Settings.OursPV(twin.PV) {
 		return false
 	}
-	return t.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete &&
-		!volume.DeletedWithoutVolume(t.PV)
+	return twin.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete &&
+		!volume.DeletedWithoutVolume(twin.PV)
 }
 
 // mayTakeOver reports whether the judged volume may leave its directory to the twin.
-func (f *Facts) mayTakeOver(t *Twin) bool {
-	keepsLess := t.Directory.Keeps() < f.Volume.Directory.Keeps()
-	if !f.willDelete(t) || t.leaving || keepsLess {
+func (f *Facts) mayTakeOver(twin *Twin) bool {
+	keepsLess := twin.Directory.Keeps() < f.Volume.Directory.Keeps()
+	if !f.willDelete(twin) || twin.leaving || keepsLess {
 		return false
 	}
-	return !t.isDue() || compareDue(t.Volume, f.Volume) > 0
+	// If both volumes are deletable, only the one that goes last may take the directory over.
+	return !twin.isDeletable() || compareDeletionOrder(twin.Volume, f.Volume) > 0
 }
 
-// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. They hold only a volume
-// that has had a delete delay, because external-provisioner would delete any other just as soon.
+// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. These twins block
+// only a volume that has had a delete delay. Without a delay, the volume is deleted no later than
+// external-provisioner would delete it, so there is no new risk.
 func noDoubtfulTwin(f *Facts) Verdict {
-	t := f.longestStaying(doubtful, func(t *Twin) bool { return !t.isDue() && !t.vanishing })
-	if t == nil || !f.HadDelay() {
+	twin := f.longestStaying(doubtful, func(twin *Twin) bool { return !twin.isDeletable() && !twin.vanishing })
+	if twin == nil || !f.HadDelay() {
 		return Verdict{}
 	}
 
-	shares := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s",
-		f.Volume.Handle, f.Volume.Directory, t.Name)
-	if t.retains() {
-		return Verdict{Action: Keep, Twin: t, Warns: true, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", shares)}
+	sharedData := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s",
+		f.Volume.Handle, f.Volume.Directory, twin.Name)
+	if twin.retains() {
+		return Verdict{Action: Keep, Twin: twin, Warns: true, Cause: fmt.Errorf(
+			"%s, whose reclaim policy is Retain", sharedData)}
 	}
-	verdict := awaitTwin(t, shares)
+	verdict := awaitTwin(twin, sharedData)
 	verdict.Warns = true
 	return verdict
 }

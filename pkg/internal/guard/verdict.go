@@ -37,13 +37,13 @@ const (
 type Verdict struct {
 	// Cause is why a guard blocks the deletion. It is nil for Delete.
 	Cause error
-	// Action comes from the guard's row in the table, unless the guard's function sets it.
+	// Action is the blocking guard's default action, unless the guard has chosen another.
 	Action Action
-	// Reason is set in the same way. It is API, because the commands explain and status print it.
+	// Reason names the cause in CamelCase. It is API, because the commands explain and status print it.
 	Reason string
 	// Guard is the first guard that blocks the deletion.
 	Guard provisioning.Check
-	// Passed is the number of guards before it.
+	// Passed is the number of guards that come before Guard.
 	Passed int
 
 	// Warns reports that the administrator should know. A wait then gets a Warning event, and Keep
@@ -56,8 +56,8 @@ type Verdict struct {
 	// Until is when the wait ends by itself, or zero if that is unknown.
 	Until time.Time
 
-	// The remaining fields identify what blocks the deletion, if it is one of these. A twin may in
-	// turn be blocked by one of the others.
+	// The remaining fields identify what blocks the deletion, if that is a twin, a PVC, a
+	// VolumeAttachment or an operation. A twin may itself be blocked by one of the other three.
 	Twin       *Twin
 	Claim      *corev1.PersistentVolumeClaim
 	Attachment *storagev1.VolumeAttachment
