@@ -31,14 +31,14 @@ func IsTemporary(pv *corev1.PersistentVolume) bool {
 
 // ForNewVolume returns the annotations that a PVC's new PersistentVolume gets from its class, if any.
 func ForNewVolume(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) map[string]string {
-	var pv metav1.ObjectMeta
-	// A temporary volume gets the copy too, because a tool may move it to a claim that lasts.
+	var pvMeta metav1.ObjectMeta
+	// A temporary volume gets the delay annotation too, because a tool may move it to a permanent PVC.
 	if value, annotated := OfClass(class); annotated {
-		metav1.SetMetaDataAnnotation(&pv, wellknown.AnnDeleteDelay, InHours(value))
+		metav1.SetMetaDataAnnotation(&pvMeta, wellknown.AnnDeleteDelay, InHours(value))
 	}
 	owner := metav1.GetControllerOfNoCopy(claim)
 	if owner != nil && slices.Contains(Owners(class.Annotations[wellknown.AnnTemporaryOwners]), owner.Kind) {
-		metav1.SetMetaDataAnnotation(&pv, wellknown.AnnTemporary, string(claim.UID))
+		metav1.SetMetaDataAnnotation(&pvMeta, wellknown.AnnTemporary, string(claim.UID))
 	}
-	return pv.Annotations
+	return pvMeta.Annotations
 }

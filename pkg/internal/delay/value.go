@@ -21,15 +21,15 @@ var ErrInvalid = errors.New("want a duration such as 0, 90m, 72h or 7d")
 // Parse returns the length of a delete delay, which is how long a released volume is kept. The value
 // is a Go duration that isn't negative, and may begin with whole days, as in "1d12h".
 func Parse(value string) (time.Duration, error) {
-	count, rest, hasDays := strings.Cut(value, "d")
+	dayCount, rest, hasDays := strings.Cut(value, "d")
 	if !hasDays {
-		count = "0"
+		dayCount = "0"
 		rest = value
 	} else if rest == "" {
 		rest = "0"
 	}
 
-	days, errDays := strconv.ParseUint(count, 10, 16)
+	days, errDays := strconv.ParseUint(dayCount, 10, 16)
 	length, errRest := time.ParseDuration(rest)
 	sum := time.Duration(days)*day + length // It is negative after an overflow.
 	if errDays != nil || errRest != nil || length < 0 || sum < 0 {
@@ -64,7 +64,7 @@ func InHours(value string) string {
 	return strings.Replace(length.String(), "h0m0s", "h", 1)
 }
 
-// OfClass returns the annotation of the class, which may be nil.
+// OfClass returns the delete delay annotation of the class, which may be nil.
 func OfClass(class *storagev1.StorageClass) (value string, annotated bool) {
 	if class != nil {
 		value, annotated = class.Annotations[wellknown.AnnDeleteDelay]
@@ -79,19 +79,19 @@ func UnknownFlagMayApply(class *storagev1.StorageClass, isFlagKnown bool) bool {
 	return !isFlagKnown && !classDecides
 }
 
-// PredatesDays reports whether an older version may have kept this released volume indefinitely,
-// because it took a delay in days for invalid. Those days may have passed long ago, and an upgrade
-// must not delete anything.
+// PredatesDays reports whether an older version of the sidecar may have kept this released volume
+// indefinitely. Older versions rejected a delay in days, and kept a volume whose delay was invalid.
+// Those days may have passed long ago, and an upgrade must not delete anything.
 func PredatesDays(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
-	own, hasOwn := pv.Annotations[wellknown.AnnDeleteDelay]
-	if !hasOwn || pv.Status.Phase != corev1.VolumeReleased {
+	onPV, isOnPV := pv.Annotations[wellknown.AnnDeleteDelay]
+	if !isOnPV || pv.Status.Phase != corev1.VolumeReleased {
 		return false
 	}
 	if ofClass, annotated := OfClass(class); annotated {
-		// The two may differ, because older versions didn't replace one invalid copy with another.
-		return InDays(ofClass) && InvalidBeforeDays(own)
+		// The two values may differ, because older versions didn't replace one invalid copy with another.
+		return InDays(ofClass) && InvalidBeforeDays(onPV)
 	}
-	return InDays(own)
+	return InDays(onPV)
 }
 
 // AsReleased returns pv as if it were released and not being deleted, so that the caller can ask which
@@ -101,12 +101,12 @@ func AsReleased(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	released.DeletionTimestamp = nil
 	released.Status.Phase = corev1.VolumeReleased
 	if ref := pv.Spec.ClaimRef; ref == nil || ref.UID == "" {
-		released.Spec.ClaimRef = &corev1.ObjectReference{UID: "next-claim"}
+		released.Spec.ClaimRef = &corev1.ObjectReference{UID: "next-claim"} // Any UID makes it count as released.
 	}
 	// The deleter turns days into hours when it sees the release.
-	if own := pv.Annotations[wellknown.AnnDeleteDelay]; InDays(own) && pv.Status.Phase != corev1.VolumeReleased {
+	if onPV := pv.Annotations[wellknown.AnnDeleteDelay]; InDays(onPV) && pv.Status.Phase != corev1.VolumeReleased {
 		released.Annotations = maps.Clone(pv.Annotations)
-		released.Annotations[wellknown.AnnDeleteDelay] = InHours(own)
+		released.Annotations[wellknown.AnnDeleteDelay] = InHours(onPV)
 	}
 	return &released
 }

@@ -6,12 +6,13 @@ import (
 )
 
 // Creation is a running CreateVolume call, whose volume a concurrent DeleteVolume call might erase.
-// Its handle is unknown until it returns, so it has to learn of every deletion that ends meanwhile.
+// The handle is unknown until the call returns, so each deletion that ends meanwhile is collected.
 type Creation struct {
 	tracker *Tracker
 	claim   claimUID
 	began   time.Time
-	// overlapped has the handles of the DeleteVolume calls that have ended since. tracker.mu guards it.
+	// overlapped has the handles of the DeleteVolume calls that have ended meanwhile. tracker.mu
+	// guards it.
 	overlapped []string
 }
 

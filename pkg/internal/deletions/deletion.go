@@ -15,12 +15,12 @@ type deletion struct {
 	// announced is set between Tracker.Begin and Tracker.End. It makes PVCs wait in any phase.
 	announced bool
 	phase     phase
-	// settles is when the driver is assumed to have finished the calls that it hasn't answered.
-	settles time.Time
+	// settlesAt is when the unanswered calls have settled: the driver is assumed to have finished them.
+	settlesAt time.Time
 }
 
-// phase says what the driver may still be doing about the calls that have ended. A call that wasn't
-// sent leaves it unchanged, and so does whatever this table omits.
+// phase says what the driver may still be doing about the calls that have ended. The table has all
+// changes of the phase. Missed, Idle and Forget are methods of Tracker. An unsent call changes nothing.
 //
 //	Event                       From                    To
 //	a call succeeds             any                     finished
@@ -35,22 +35,22 @@ const (
 	finished phase = iota
 	// inherited means that an earlier process may have made a call. Claims wait until that has settled.
 	inherited
-	// repeating means that a call got no answer, and that the deleter will repeat it. A backoff or a
-	// slow API server can make that take longer than the time to settle, so claims wait in any case.
+	// repeating means that a call got no answer, and that the deleter will repeat it. Claims wait for the
+	// repeat even after settlesAt, because a backoff or a slow API server can delay it that long.
 	repeating
-	// settling means that only time can tell. Claims wait until the last unanswered call has settled.
+	// settling means that no repeat is expected. Claims wait until the last unanswered call has settled.
 	settling
 )
 
-// callEnded records the result of a call that was sent. settles applies if the call got no answer.
-func (d *deletion) callEnded(err error, settles time.Time) {
+// callEnded records the result of a call that was sent. settlesAt applies if the call got no answer.
+func (d *deletion) callEnded(err error, settlesAt time.Time) {
 	switch {
 	case err == nil:
 		d.phase = finished
 	case outcome.MayBeRunning(err):
-		d.settles = settles
+		d.settlesAt = settlesAt
 		d.phase = repeating
-		if d.volume.PV == nil { // The provisioner's cleanup may never call again.
+		if d.volume.PV == nil { // This is the provisioner's cleanup, which may never repeat the call.
 			d.phase = settling
 		}
 	case d.phase != finished: // The error says nothing about an earlier call.
@@ -71,11 +71,11 @@ func (d *deletion) becomeIdle() {
 	}
 }
 
-// isOpenEnded reports whether only a call can tell when the deletion is over.
+// isOpenEnded reports whether the deletion lasts until a call ends, rather than until settlesAt.
 func (d *deletion) isOpenEnded() bool { return d.announced || d.phase == repeating }
 
 // isUnsettled reports whether the driver may be working on an unanswered call at that time.
-func (d *deletion) isUnsettled(at time.Time) bool { return d.phase != finished && at.Before(d.settles) }
+func (d *deletion) isUnsettled(t time.Time) bool { return d.phase != finished && t.Before(d.settlesAt) }
 
 func (d *deletion) isOver(now time.Time) bool { return !d.isOpenEnded() && !d.isUnsettled(now) }
 
@@ -85,8 +85,8 @@ func (d *deletion) holdsBack(v provisioning.Volume) bool {
 		return true
 	}
 
-	// Each EFS access point of a directory gets its own call, so a PVC that waited for all of them
-	// might wait forever.
-	isNeighbor := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
-	return d.volume.Directory.Known && d.volume.Directory.Same(v.Directory) && !isNeighbor
+	// On EFS, many PVCs can have access points to one directory, and each gets its own DeleteVolume call.
+	// A PVC that waited for all of them might wait forever, so it waits only for a PVC of its own name.
+	isOtherAccessPoint := v.Directory.Family == directory.AccessPoint && d.volume.Claim != v.Claim
+	return d.volume.Directory.Known && d.volume.Directory.Same(v.Directory) && !isOtherAccessPoint
 }

@@ -42,7 +42,7 @@ func TestTableOfPhases(t *testing.T) {
 		"Forget":                 {(*Tracker).Forget, []phase{finished, finished, settling, settling}},
 	} {
 		for i, before := range from {
-			d := &deletion{volume: withPV, phase: before, settles: time.Now().Add(time.Hour)}
+			d := &deletion{volume: withPV, phase: before, settlesAt: time.Now().Add(time.Hour)}
 			var tracker Tracker
 			tracker.add(uid, d)
 

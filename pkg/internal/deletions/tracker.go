@@ -33,24 +33,27 @@ type Tracker struct {
 	// Timeout is the timeout of DeleteVolume, ten seconds by default. It must not change after Start.
 	Timeout time.Duration
 
+	// mu guards all the following fields.
 	mu sync.Mutex
-	// started is when this process began to work. No earlier process has called the driver since.
-	started   time.Time
+	// startedAt is when this process began to work. No earlier process has called the driver since.
+	startedAt time.Time
 	deletions map[pvOrClaimUID]*deletion
 	// byHandle indexes deletions, so that an ordinary volume needs no search while many are failing.
 	byHandle map[string]map[pvOrClaimUID]*deletion
+
 	// notInherited has the released PVs for which no earlier process can have called DeleteVolume.
 	notInherited map[pvUID]bool
-	// erased has those of them whose volume this process has deleted.
+	// erased has the PVs in notInherited whose volume this process has deleted.
 	erased map[pvUID]bool
+
 	// waiters are the claims that wait for a deletion.
 	waiters map[claimUID]waiter
-	// repeat is the function that OnAwaited has registered.
-	repeat func(pvName string)
+	// requestRepeat is the function that OnAwaited has registered.
+	requestRepeat func(pvName string)
 	// creations are the running CreateVolume calls.
 	creations map[claimUID]*Creation
-	// pruned is when the deletions that have settled were last dropped.
-	pruned time.Time
+	// prunedAt is when the deletions that have settled were last dropped.
+	prunedAt time.Time
 }
 
 type waiter struct {
@@ -63,8 +66,8 @@ type waiter struct {
 func (t *Tracker) Start() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.started.IsZero() {
-		t.started = time.Now()
+	if t.startedAt.IsZero() {
+		t.startedAt = time.Now()
 	}
 }
 
@@ -73,10 +76,11 @@ func (t *Tracker) Start() {
 func (t *Tracker) OnAwaited(repeat func(pvName string)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.repeat = repeat
+	t.requestRepeat = repeat
 }
 
-// Spacing returns the longest pause between two calls for a deletion that a claim waits for.
+// Spacing returns the timeout of DeleteVolume, capped at maxTimeout. It is also the longest pause
+// between two calls for a deletion that a claim waits for.
 func (t *Tracker) Spacing() time.Duration { return min(cmp.Or(t.Timeout, defaultTimeout), maxTimeout) }
 
 func (t *Tracker) settledAfter(call time.Time) time.Time {
@@ -89,7 +93,7 @@ func (t *Tracker) MayInherit() bool { return t.mayInheritAt(time.Now()) }
 func (t *Tracker) mayInheritAt(at time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return at.Before(t.settledAfter(t.started))
+	return at.Before(t.settledAfter(t.startedAt))
 }
 
 // Begin announces a DeleteVolume call for v. The caller must then check that no volume with the same
@@ -103,11 +107,12 @@ func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 		if v.PV != nil && !t.notInherited[uid] {
 			// An earlier process may have begun the same deletion.
 			d.phase = inherited
-			d.settles = t.settledAfter(t.started)
+			d.settlesAt = t.settledAfter(t.startedAt)
 		}
 	}
 
-	t.remove(uid, d) // The cleanup of a claim may be about another volume by now.
+	// The deletion is indexed again, because the cleanup of a claim may be about another handle by now.
+	t.remove(uid, d)
 	d.volume = v
 	d.announced = true
 	t.add(uid, d)
@@ -133,7 +138,7 @@ func (t *Tracker) remove(uid pvOrClaimUID, d *deletion) {
 // End completes what Begin has announced. sent reports that the call was sent, and err is then its
 // result. Only the first End counts.
 func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
-	t.change(uid, func(d *deletion) {
+	t.update(uid, func(d *deletion) {
 		wasCalled := d.announced && sent
 		d.announced = false
 		if !wasCalled {
@@ -160,7 +165,7 @@ func (t *Tracker) HasErased(pv pvUID) bool {
 
 // Missed records that an unanswered call isn't repeated for now, because the deleter's attempt has
 // failed before Begin, or no other attempt follows. Claims then wait only until that call has settled.
-func (t *Tracker) Missed(pv pvUID) { t.change(pv, (*deletion).cancelRepeat) }
+func (t *Tracker) Missed(pv pvUID) { t.update(pv, (*deletion).cancelRepeat) }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
 func WasSent(err error) bool {
@@ -174,23 +179,23 @@ func (t *Tracker) Idle(pv pvUID) {
 	t.mu.Lock()
 	put(&t.notInherited, pv, true)
 	t.mu.Unlock()
-	t.change(pv, (*deletion).becomeIdle)
+	t.update(pv, (*deletion).becomeIdle)
 }
 
-// Forget is Idle for a PV that is gone or no longer released, and for a claim whose provisioning has
-// ended. It also frees their memory.
+// Forget ends the waits as Idle does, and also frees the memory for uid. It is called for a PV that
+// is gone or no longer released, and for a claim whose provisioning has ended.
 func (t *Tracker) Forget(uid pvOrClaimUID) {
-	t.change(uid, (*deletion).becomeIdle)
+	t.update(uid, (*deletion).becomeIdle)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.notInherited, uid)
 	delete(t.erased, uid)
 	delete(t.waiters, uid)
 
-	// Nothing else drops the deletions that settle after they were forgotten. Thousands can be
-	// unanswered during an outage, so they aren't all visited for each volume.
-	if now := time.Now(); now.Sub(t.pruned) >= t.Spacing() {
-		t.pruned = now
+	// A deletion may settle after it was forgotten, and only this scan drops it then. Thousands of
+	// calls can be unanswered during an outage, so the scan runs at most once per Spacing.
+	if now := time.Now(); now.Sub(t.prunedAt) >= t.Spacing() {
+		t.prunedAt = now
 		for other := range t.deletions {
 			t.dropIfOver(other, now)
 		}
@@ -211,23 +216,24 @@ func (t *Tracker) dropIfOver(uid pvOrClaimUID, now time.Time) {
 	t.remove(uid, d)
 }
 
-// change updates a deletion, if there is one, and wakes the claims whose wait has become shorter.
-func (t *Tracker) change(uid pvOrClaimUID, apply func(*deletion)) {
-	var woken []func()
+// update changes a deletion, if there is one, and drops it if it is over. It then wakes the claims
+// whose wait has become shorter, without holding mu.
+func (t *Tracker) update(uid pvOrClaimUID, apply func(*deletion)) {
+	var wakeUps []func()
 	t.mu.Lock()
 	if d := t.deletions[uid]; d != nil {
 		apply(d)
 		t.dropIfOver(uid, time.Now())
 		for claim, w := range t.waiters {
-			endsSooner := d.phase == finished || d.settles.Before(w.until)
+			endsSooner := d.phase == finished || d.settlesAt.Before(w.until)
 			if w.deletion == uid && !d.isOpenEnded() && endsSooner {
-				woken = append(woken, func() { w.wake(claim) })
+				wakeUps = append(wakeUps, func() { w.wake(claim) })
 			}
 		}
 	}
 	t.mu.Unlock()
 
-	for _, wake := range woken {
+	for _, wake := range wakeUps {
 		wake()
 	}
 }
@@ -239,19 +245,19 @@ func (t *Tracker) change(uid pvOrClaimUID, apply func(*deletion)) {
 // released are the volumes with that data for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
 	claim claimUID, v provisioning.Volume, released []provisioning.Volume, wake func(claim claimUID),
-) (doomed string, until time.Time) {
+) (deletingVolume string, until time.Time) {
 	var repeat func(pvName string)
 	defer func() { // This runs after mu is unlocked.
 		if repeat != nil {
-			repeat(doomed)
+			repeat(deletingVolume)
 		}
 	}()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.presume(released)
+	t.assumeInherited(released)
 	candidates := t.byHandle[v.Handle]
-	if v.Directory.Known {
+	if v.Directory.Known { // A deletion with any handle may have the same directory.
 		candidates = t.deletions
 	}
 
@@ -260,12 +266,13 @@ func (t *Tracker) Await(
 		if !d.holdsBack(v) || d.isOver(now) {
 			continue
 		}
-		until = d.settles
+		until = d.settlesAt
 		if d.isOpenEnded() {
 			until = t.settledAfter(now)
 		}
 		if d.phase == repeating && !d.announced && !t.isAwaited(uid) {
-			repeat = t.repeat
+			// This is the first claim to wait for the repeat, so the deleter is asked to send it now.
+			repeat = t.requestRepeat
 		}
 		put(&t.waiters, claim, waiter{uid, until, wake})
 		return d.volume.Name, until
@@ -274,17 +281,17 @@ func (t *Tracker) Await(
 	return "", time.Time{}
 }
 
-// presume assumes that an earlier process has begun to delete each released volume of which nothing
-// else is known. The caller must hold mu.
-func (t *Tracker) presume(released []provisioning.Volume) {
+// assumeInherited records that an earlier process may have begun to delete each released volume of
+// which nothing else is known. The caller must hold mu.
+func (t *Tracker) assumeInherited(released []provisioning.Volume) {
 	for _, other := range released {
 		if uid := other.PV.UID; !t.notInherited[uid] && t.deletions[uid] == nil {
-			t.add(uid, &deletion{volume: other, settles: t.settledAfter(t.started), phase: inherited})
+			t.add(uid, &deletion{volume: other, settlesAt: t.settledAfter(t.startedAt), phase: inherited})
 		}
 	}
 }
 
-// IsWaiting reports whether the claim waits for a deletion, which must then not wait for the claim.
+// IsWaiting reports whether the claim waits for a deletion. That deletion must not wait for the claim.
 func (t *Tracker) IsWaiting(claim claimUID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

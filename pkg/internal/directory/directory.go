@@ -29,10 +29,11 @@ type Directory struct {
 	Family Family
 	// Host is the server, the storage account or the file system. It is empty if the driver chooses it.
 	Host string
-	// Secret stands in for a Host that the PV doesn't name. DeleteVolume may take the host from it.
+	// Secret is the deletion Secret of a PV that names no Host. DeleteVolume may take the host from it.
 	Secret string
 	// Path has no slash at either end.
 	Path string
+
 	// Known reports that the driver creates and deletes exactly this directory. It is false for a
 	// volume that only uses the Path, such as a static one.
 	Known bool
@@ -40,17 +41,19 @@ type Directory struct {
 	Archives bool
 	// Retains reports that DeleteVolume leaves the directory alone.
 	Retains bool
-	// Confirmed reports that the handle agrees with Archives or Retains, which come from an attribute.
+	// Confirmed reports that the volume handle agrees with Archives or Retains. Those two come from
+	// a volume attribute, but DeleteVolume gets only the handle.
 	Confirmed bool
-	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only then
-	// does a StaticNFS volume count. Earlier, its usual Retain would end the delay. And without a delay,
-	// a forgotten one would keep the old files for a recreated PVC.
+	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only
+	// then does a StaticNFS volume with the same path count. During the delay, the usual Retain
+	// policy of that volume would end the delay. Without a delay, a forgotten StaticNFS volume would
+	// keep the old files for a recreated PVC.
 	AfterDelay bool
 }
 
-// Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory itself.
-// An unconfirmed setting ranks below each confirmed one, because the NFS and SMB drivers ignore it.
-// It still counts, because another driver may have it elsewhere in its handles.
+// Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory
+// itself. A setting that the handle doesn't confirm ranks lower, because the NFS and SMB drivers ignore
+// it. It still ranks above 0, because another driver may have the setting elsewhere in its handles.
 func (d Directory) Keeps() int {
 	switch {
 	case d.Retains && d.Confirmed:
@@ -74,7 +77,7 @@ func (d Directory) Same(other Directory) bool {
 func matches(a, b string) bool { return a == b || a == "" || b == "" }
 
 // MayErase reports whether DeleteVolume for a volume in d may erase the other directory. That includes
-// the same path on another file server or under another Secret, because either may be the same host.
+// the same path on another file server or under another Secret, which may lead to the same host.
 func (d Directory) MayErase(other Directory) bool {
 	if other.Family == StaticNFS && d.AfterDelay {
 		other.Family = FileServer
@@ -84,7 +87,7 @@ func (d Directory) MayErase(other Directory) bool {
 	return d.Known && mayBeSameHost && d.samePath(other)
 }
 
-// Erases is MayErase for the cases that leave no doubt.
+// Erases reports whether DeleteVolume for a volume in d certainly erases the other directory.
 func (d Directory) Erases(other Directory) bool {
 	return d.Known && d.Family != AccessPoint && d.Same(other)
 }

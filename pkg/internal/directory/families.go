@@ -15,21 +15,25 @@ import (
 // These StorageClass parameters and volume attributes name the directory in which a CSI driver keeps a
 // volume's data. The drivers match them case-insensitively.
 const (
+	// NFS and SMB.
 	keyServer   = "server"
 	keySource   = "source"
 	keyShare    = "share"
 	keySubDir   = "subDir"
 	keyOnDelete = "onDelete"
 
+	// Azure Files and Azure Blob.
 	keyShareName     = "shareName"
 	keyContainerName = "containerName"
 	keyAccount       = "storageAccount"
 
+	// EFS.
 	keyPattern    = "subPathPattern"
 	keyUnique     = "ensureUniqueDirectory"
 	keyFileSystem = "fileSystemId"
 	keyBasePath   = "basePath"
 
+	// SeaweedFS (path) and CubeFS.
 	keyPath    = "path"
 	keyVolName = "volName"
 	keyMasters = "masterAddr"
@@ -37,59 +41,64 @@ const (
 
 const claimNamePlaceholder = "${pvc.metadata.name}"
 
-// family describes how one kind of driver names its directories.
-type family struct {
+// namingScheme describes how one Family of drivers names its directories.
+type namingScheme struct {
 	// namedBy are the parameters with which a request names a directory.
 	namedBy []string
+
 	// These are the driver's placeholders for the PVC's name, its namespace and the volume's name.
 	// They are empty if the driver has none.
 	claimName      string
 	claimNamespace string
 	volumeName     string
-	// applies reports whether a request with that value is for a driver of this family. It is optional.
+
+	// applies reports whether a request is for a driver of this family. value is the value of a
+	// parameter in namedBy. If applies is nil, every request with that parameter is.
 	applies func(parameters values, value string) bool
-	// ofRequest returns the directory for the value of that parameter, whose placeholders are filled in.
-	ofRequest func(parameters values, named string) Directory
-	// ofPV returns the directory of a PersistentVolume with a CSI source.
-	ofPV func(pv *corev1.PersistentVolume) Directory
+	// fromRequest returns the directory that value names. Its placeholders have been filled in.
+	fromRequest func(parameters values, value string) Directory
+	// fromPV returns the directory of a PersistentVolume with a CSI source.
+	fromPV func(pv *corev1.PersistentVolume) Directory
 }
 
-var families = [...]family{
-	{
+var namingSchemes = [...]namingScheme{
+	{ // NFS and SMB.
 		namedBy:        []string{keySubDir},
 		claimName:      claimNamePlaceholder,
 		claimNamespace: "${pvc.metadata.namespace}",
 		volumeName:     "${pv.metadata.name}",
 		applies:        isForFileServer,
-		ofRequest:      func(parameters values, subDir string) Directory { return onFileServer(parameters, subDir, true) },
-		ofPV:           fileServerOfPV,
+		fromRequest: func(parameters values, subDir string) Directory {
+			return onFileServer(parameters, subDir, true /* known */)
+		},
+		fromPV: fileServerOfPV,
 	},
-	{
+	{ // Azure Files and Azure Blob.
 		namedBy:        []string{keyShareName, keyContainerName},
 		claimName:      claimNamePlaceholder,
 		claimNamespace: "${pvc.metadata.namespace}",
 		volumeName:     "${pv.metadata.name}",
-		ofRequest: func(parameters values, share string) Directory {
-			return at(Azure, parameters.get(keyAccount), share, true)
+		fromRequest: func(parameters values, share string) Directory {
+			return newDirectory(Azure, parameters.get(keyAccount), share, true /* known */)
 		},
-		ofPV: azureOfPV,
+		fromPV: azureOfPV,
 	},
-	{
+	{ // EFS.
 		namedBy:        []string{keyPattern},
 		claimName:      "${.PVC.name}",
 		claimNamespace: "${.PVC.namespace}",
 		volumeName:     "${.PV.name}",
-		ofRequest:      accessPointOfRequest,
-		ofPV:           accessPointOfPV,
+		fromRequest:    accessPointOfRequest,
+		fromPV:         accessPointOfPV,
 	},
-	{
-		namedBy:   []string{keyVolName},
-		ofRequest: namedVolume,
-		ofPV:      namedVolumeOfPV,
+	{ // CubeFS.
+		namedBy:     []string{keyVolName},
+		fromRequest: namedVolume,
+		fromPV:      namedVolumeOfPV,
 	},
-	{
+	{ // SeaweedFS.
 		// A request doesn't identify this family, because for other drivers path is only a parent.
-		ofPV: filerOfPV,
+		fromPV: filerOfPV,
 	},
 }
 
@@ -99,13 +108,13 @@ func OfPV(pv *corev1.PersistentVolume) Directory {
 		return azureShare(pv, accountOfSecret(source.SecretName), source.ShareName)
 	}
 	if IsStaticNFS(pv) {
-		return at(StaticNFS, pv.Spec.NFS.Server, pv.Spec.NFS.Path, false)
+		return newDirectory(StaticNFS, pv.Spec.NFS.Server, pv.Spec.NFS.Path, false /* known */)
 	}
 	if pv.Spec.CSI == nil {
 		return Directory{}
 	}
-	for i := range families {
-		if d := families[i].ofPV(pv); d.Path != "" {
+	for i := range namingSchemes {
+		if d := namingSchemes[i].fromPV(pv); d.Path != "" {
 			return d
 		}
 	}
@@ -119,28 +128,28 @@ func IsStaticNFS(pv *corev1.PersistentVolume) bool {
 
 // OfRequest returns the directory that a CreateVolume request names, if other PVCs can get it too.
 func OfRequest(parameters map[string]string) Directory {
-	d, _ := named(parameters)
+	d, _ := findDirectory(parameters)
 	return d
 }
 
 // ReusedBy returns the parameter that lets a request get the directory of another PVC, or "" if there
 // is none. The parameters are those of the request or of its StorageClass.
 func ReusedBy(parameters map[string]string) string {
-	_, parameter := named(parameters)
+	_, parameter := findDirectory(parameters)
 	return parameter
 }
 
-// named returns the directory of a request, and the parameter that names it.
-func named(parameters values) (Directory, string) {
-	for i := range families {
-		f := &families[i]
-		for _, key := range f.namedBy {
+// findDirectory returns the directory of a request, and the parameter that names it.
+func findDirectory(parameters values) (Directory, string) {
+	for i := range namingSchemes {
+		scheme := &namingSchemes[i]
+		for _, key := range scheme.namedBy {
 			value := parameters.get(key)
-			if !f.isReusable(parameters, value) {
+			if !scheme.isReusable(parameters, value) {
 				continue
 			}
-			if d := f.ofRequest(parameters, f.fillIn(value, parameters)); d.Path != "" {
-				return d, key
+			if dir := scheme.fromRequest(parameters, scheme.fillIn(value, parameters)); dir.Path != "" {
+				return dir, key
 			}
 		}
 	}
@@ -148,26 +157,26 @@ func named(parameters values) (Directory, string) {
 }
 
 // isReusable reports whether the value of a parameter in namedBy can give two volumes one directory.
-func (f *family) isReusable(parameters values, value string) bool {
-	hasOwnName := f.volumeName != "" && strings.Contains(value, f.volumeName)
+func (s *namingScheme) isReusable(parameters values, value string) bool {
+	hasOwnName := s.volumeName != "" && strings.Contains(value, s.volumeName)
 	if value == "" || hasOwnName { // With its own name, each volume has its own directory.
 		return false
 	}
-	return f.applies == nil || f.applies(parameters, value)
+	return s.applies == nil || s.applies(parameters, value)
 }
 
 // fillIn replaces the placeholders in the value of a parameter.
-func (f *family) fillIn(value string, parameters values) string {
-	if f.claimName == "" {
+func (s *namingScheme) fillIn(value string, parameters values) string {
+	if s.claimName == "" {
 		return value
 	}
 
 	// A driver fills in only what the request carries, and takes any other placeholder literally.
 	if name, carried := parameters[wellknown.ParamClaimName]; carried {
-		value = strings.ReplaceAll(value, f.claimName, name)
+		value = strings.ReplaceAll(value, s.claimName, name)
 	}
 	if namespace, carried := parameters[wellknown.ParamClaimNamespace]; carried {
-		value = strings.ReplaceAll(value, f.claimNamespace, namespace)
+		value = strings.ReplaceAll(value, s.claimNamespace, namespace)
 	}
 	return value
 }
@@ -245,7 +254,8 @@ func ReadsAttribute(key string) bool {
 }
 
 // isForFileServer tells NFS and SMB apart from drivers for which subDir is only the parent of each
-// volume's directory. A subDir named after the PVC always counts, because a mistake would cost data.
+// volume's directory. A subDir named after the PVC always counts, because overlooking one would cost
+// data.
 func isForFileServer(parameters values, subDir string) bool {
 	return namesServer(parameters) || strings.Contains(subDir, claimNamePlaceholder)
 }
@@ -258,30 +268,30 @@ func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	subDir := strings.Trim(attributes.get(keySubDir), "/")
-	// DeleteVolume gets only the handle, so the driver can delete the directory only if that names it.
+	// DeleteVolume gets only the handle, so the driver deletes the directory only if the handle names it.
 	inHandle := subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)
-	d := onFileServer(attributes, subDir, inHandle)
-	d.Confirmed = d.Known && OnDeleteOfPV(pv) != ""
-	return d
+	dir := onFileServer(attributes, subDir, inHandle)
+	dir.Confirmed = dir.Known && OnDeleteOfPV(pv) != ""
+	return dir
 }
 
 // onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source has
 // the form //server/share.
-func onFileServer(v values, subDir string, known bool) Directory {
-	source := strings.TrimLeft(strings.ReplaceAll(v.get(keySource), `\`, "/"), "/")
-	host, inSource, _ := strings.Cut(source, "/")
-	if server := strings.Trim(v.get(keyServer), "/"); server != "" {
+func onFileServer(settings values, subDir string, known bool) Directory {
+	source := strings.TrimLeft(strings.ReplaceAll(settings.get(keySource), `\`, "/"), "/")
+	host, pathInSource, _ := strings.Cut(source, "/")
+	if server := strings.Trim(settings.get(keyServer), "/"); server != "" {
 		host = server
 	}
-	d := at(FileServer, host, path.Join(inSource, v.get(keyShare), subDir), known)
-	d.Archives = d.Known && strings.EqualFold(v.get(keyOnDelete), onDeleteArchive)
-	d.Retains = d.Known && strings.EqualFold(v.get(keyOnDelete), onDeleteRetain)
-	return d
+	dir := newDirectory(FileServer, host, path.Join(pathInSource, settings.get(keyShare), subDir), known)
+	dir.Archives = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteArchive)
+	dir.Retains = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteRetain)
+	return dir
 }
 
 func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	attributes := values(pv.Spec.CSI.VolumeAttributes)
-	share := max(attributes.get(keyShareName), attributes.get(keyContainerName))
+	share := max(attributes.get(keyShareName), attributes.get(keyContainerName)) // max picks the one that is set.
 	if share == "" {
 		return Directory{}
 	}
@@ -290,12 +300,12 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
 		return azureShare(pv, fields[1], fields[2])
 	}
-	return at(Azure, attributes.get(keyAccount), share, false)
+	return newDirectory(Azure, attributes.get(keyAccount), share, false /* known */)
 }
 
 // azureShare returns the share that DeleteVolume for pv erases. account is empty if pv does not name it.
 func azureShare(pv *corev1.PersistentVolume, account, share string) Directory {
-	d := at(Azure, account, share, true)
+	d := newDirectory(Azure, account, share, true /* known */)
 	if account == "" {
 		d.Secret = deletionSecret(pv)
 	}
@@ -326,13 +336,14 @@ func accessPointOfRequest(parameters values, pattern string) Directory {
 	if !strings.EqualFold(parameters.get(keyUnique), "false") { // By default the driver appends a random suffix.
 		return Directory{}
 	}
-	return at(AccessPoint, parameters.get(keyFileSystem), path.Join(parameters.get(keyBasePath), pattern), true)
+	return newDirectory(AccessPoint, parameters.get(keyFileSystem),
+		path.Join(parameters.get(keyBasePath), pattern), true /* known */)
 }
 
 // accessPointOfPV reads the annotation, because no handle or attribute of EFS shows the directory.
 func accessPointOfPV(pv *corev1.PersistentVolume) Directory {
-	fileSystem, directory, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
-	return at(AccessPoint, fileSystem, directory, true)
+	fileSystem, dirPath, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
+	return newDirectory(AccessPoint, fileSystem, dirPath, true /* known */)
 }
 
 func namedVolumeOfPV(pv *corev1.PersistentVolume) Directory {
@@ -345,7 +356,7 @@ func namedVolume(v values, name string) Directory {
 	if masters == "" {
 		return Directory{}
 	}
-	return at(NamedVolume, masters, name, true)
+	return newDirectory(NamedVolume, masters, name, true /* known */)
 }
 
 func filerOfPV(pv *corev1.PersistentVolume) Directory {
@@ -354,29 +365,30 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	if path.Clean("/"+attribute) == path.Clean("/"+pv.Spec.CSI.VolumeHandle) {
-		d := at(Filer, "", attribute, true)
+		d := newDirectory(Filer, "", attribute, true /* known */)
 		d.Secret = deletionSecret(pv)
 		return d
 	}
 
-	// A provisioned volume with another handle belongs to another kind of driver, whose volumes
-	// must not cost memory here. The name shows that it was provisioned, whereas annotations and
-	// attributes are often copied into a hand-written PersistentVolume.
+	// The handle isn't the path, so a provisioned volume belongs to another kind of driver, and must
+	// not cost memory here. The PV's name shows whether it was provisioned. Annotations and
+	// attributes don't, because they are often copied into a hand-written PV.
 	if claim := pv.Spec.ClaimRef; claim != nil && volume.NamedAfter(pv.Name, claim.UID) {
 		return Directory{}
 	}
-	return at(Filer, "", attribute, false)
+	return newDirectory(Filer, "", attribute, false /* known */)
 }
 
-// at returns a Directory in the normalized form that is compared, or the zero value if the path is empty.
-func at(f Family, host, directory string, known bool) Directory {
-	if directory == "" {
+// newDirectory returns a Directory in the normalized form that is compared, or the zero value if the
+// path is empty. known says that the driver creates and deletes exactly this directory.
+func newDirectory(kind Family, host, dirPath string, known bool) Directory {
+	if dirPath == "" {
 		return Directory{}
 	}
-	if directory = path.Clean("/" + directory)[1:]; directory == "" {
+	if dirPath = path.Clean("/" + dirPath)[1:]; dirPath == "" {
 		return Directory{}
 	}
-	return Directory{Family: f, Host: strings.ToLower(host), Path: directory, Known: known}
+	return Directory{Family: kind, Host: strings.ToLower(host), Path: dirPath, Known: known}
 }
 
 // values are parameters or volume attributes.

@@ -9,10 +9,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// FixesHandle reports whether the parameters of a CreateVolume request spell out every element of the
-// volume handle, which shows that the StorageClass is meant to give this volume to all its PVCs. A
-// mistake would let two PVCs share a volume, so unlike provisioning.MayBeOlder, it accepts neither a
-// partial match nor a PVC's name.
+// FixesHandle reports whether the parameters of a CreateVolume request spell out every element of
+// the volume handle. That shows that the StorageClass is meant to give this volume to all its PVCs.
+// A false match would let two PVCs share a volume. So unlike provisioning.MayBeOlder, FixesHandle
+// accepts neither a partial match nor a PVC's name.
 func FixesHandle(parameters map[string]string, handle string) bool {
 	elements := sets.New("") // A slash at either end of the handle needs no parameter.
 	for key, value := range parameters {

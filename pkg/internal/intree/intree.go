@@ -16,20 +16,23 @@ type Settings interface {
 	OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool
 }
 
-// OnOtherNode reports whether pv belongs to another node's sidecar with --node-deployment. For an
-// in-tree PV, s must say so both of pv and of its CSI form. Only that form has the driver's own
-// topology keys, but a driver may also report those of Kubernetes.
+// OnOtherNode reports whether pv belongs to another node's sidecar with --node-deployment.
+// translator may be nil.
 //
-// A PV on another node is ignored, and doesn't block the deletion of one with the same handle. So a
-// PV that can't be translated counts as local, and its deletion fails with an event. t may be nil.
-func OnOtherNode(s Settings, t Translator, pv *corev1.PersistentVolume, node string, local *csi.Topology) bool {
-	if !s.OnOtherNode(pv, node, local) {
+// An in-tree PV belongs to another node only if both pv and its CSI translation do. Only the translation
+// has the driver's own topology keys, but a driver may also report the keys of Kubernetes.
+func OnOtherNode(
+	settings Settings, translator Translator, pv *corev1.PersistentVolume, node string, local *csi.Topology,
+) bool {
+	if !settings.OnOtherNode(pv, node, local) {
 		return false
 	}
-	if pv.Spec.CSI != nil || t == nil || !t.IsMigratable(pv) {
+	if pv.Spec.CSI != nil || translator == nil || !translator.IsMigratable(pv) {
 		return true
 	}
 
-	asCSI, err := t.TranslateToCSI(pv)
-	return err == nil && s.OnOtherNode(asCSI, node, local)
+	// A PV that can't be translated counts as local, so its deletion fails with an event. As a PV of
+	// another node, it would be ignored, and wouldn't block the deletion of a PV with the same handle.
+	asCSI, err := translator.TranslateToCSI(pv)
+	return err == nil && settings.OnOtherNode(asCSI, node, local)
 }
