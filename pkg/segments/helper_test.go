@@ -91,7 +91,7 @@ func unsynced(tb testing.TB, keys ...string) (x *Index, nodes, csiNodes store) {
 	for _, key := range keys {
 		read[key] = true
 	}
-	x.watched = read
+	x.driverKeys = read
 	nodes, csiNodes = store{x.nodeStore(read)}, store{x.csiNodeStore()}
 	return x, nodes, csiNodes
 }

@@ -33,10 +33,10 @@ type Config struct {
 // for the topology keys in its CSINode. The methods may be called concurrently, even before Run.
 type Index struct {
 	cfg Config
-	// newKeys signals that labels are needed that the watch of Nodes doesn't keep yet.
+	// newKeys tells the watch of Nodes to start over, because it must keep the labels of more keys.
 	newKeys chan struct{}
-	// reads merges concurrent calls of Live for the same node.
-	reads      singleflight.Group
+	// liveReads merges concurrent calls of Live for the same node.
+	liveReads  singleflight.Group
 	expansions topology.Expansions
 
 	// mu guards the fields below. It is held while handlers run, but not during API requests.
@@ -46,19 +46,21 @@ type Index struct {
 	csiNodesSynced bool
 	// synced is set when the initial lists are complete and the handlers have been called for them.
 	synced bool
-	// watched has the driver's keys whose labels the current watch of Nodes keeps. This map and the
-	// next two are replaced, never modified.
-	watched map[string]bool
-	// wanted has further label keys that requests have needed.
-	wanted map[string]bool
-	// read has the keys of the last complete list of Nodes. It is nil before the first.
-	read map[string]bool
-	// listed is closed and replaced after each complete list of Nodes.
-	listed chan struct{}
+
+	// driverKeys are the driver's topology keys whose labels the current watch of Nodes keeps. This
+	// map and the next two are replaced, never modified.
+	driverKeys map[string]bool
+	// extraKeys are further label keys that requests have asked the watch to keep.
+	extraKeys map[string]bool
+	// listedKeys are the label keys that the last complete list of Nodes kept, or nil before the first.
+	listedKeys map[string]bool
+	// nextListDone is closed and replaced after each complete list of Nodes.
+	nextListDone chan struct{}
+
 	// own is the only node of an index from NewFixed, and is nil in any other index.
 	own *ownNode
-	// failed maps a resource to the error of its last request, if that failed.
-	failed map[string]error
+	// lastErrors maps a resource to the error of its last request, if that request failed.
+	lastErrors map[string]error
 }
 
 // New checks cfg and returns an index that is empty before Run.
@@ -71,11 +73,11 @@ func New(cfg Config) (*Index, error) {
 
 func newIndex(cfg Config) *Index {
 	return &Index{
-		cfg:     cfg,
-		newKeys: make(chan struct{}, 1),
-		listed:  make(chan struct{}),
-		table:   newTable(),
-		failed:  map[string]error{},
+		cfg:          cfg,
+		newKeys:      make(chan struct{}, 1),
+		nextListDone: make(chan struct{}),
+		table:        newTable(),
+		lastErrors:   map[string]error{},
 	}
 }
 
@@ -104,48 +106,50 @@ func (x *Index) AddHandler(changed func(added, removed []topology.Segment)) {
 	defer x.mu.Unlock()
 	x.handlers = append(x.handlers, changed)
 	if all := x.table.list(); x.synced && len(all) > 0 {
-		guard(func() { changed(all, nil) })
+		runGuarded(func() { changed(all, nil) })
 	}
 }
 
-// guard calls f and recovers from a panic, so that one object or handler doesn't affect the others.
-func guard(f func()) {
+// runGuarded calls f and recovers from a panic, so that one object or handler can't affect the others.
+func runGuarded(f func()) {
 	loop.GuardFunc(context.Background(), component, f) //nolint:forbidigo // A reflector's store has no context.
 }
 
 // change locks the index and calls f, which changes the table. Once the initial lists are complete,
-// it passes the added and removed segments to the handlers.
+// change also passes the added and removed segments to the handlers.
 func (x *Index) change(f func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	f()
 
 	registered := x.table.registeredKeys()
-	if x.csiNodesSynced && !hasAll(x.watched, registered) {
-		x.listAgain()
+	// If the driver has registered a new topology key, the Nodes must be listed again for that label.
+	if x.csiNodesSynced && !hasAll(x.driverKeys, registered) {
+		x.requestRelist()
 	}
-	if complete := x.csiNodesSynced && hasAll(x.read, registered); !complete && !x.synced {
+	// The first call of the handlers waits until the labels for all registered keys have been listed.
+	if complete := x.csiNodesSynced && hasAll(x.listedKeys, registered); !complete && !x.synced {
 		return
 	}
 
 	added, removed := x.table.takeChanges()
 	for _, changed := range x.handlers {
 		if len(added)+len(removed) > 0 {
-			guard(func() { changed(slices.Clone(added), slices.Clone(removed)) })
+			runGuarded(func() { changed(slices.Clone(added), slices.Clone(removed)) })
 		}
 	}
 	x.synced = true
 }
 
-// listAgain makes the watch of Nodes start over with all keys. The caller must hold mu.
-func (x *Index) listAgain() {
+// requestRelist tells the watch of Nodes to start over with all keys. The caller must hold mu.
+func (x *Index) requestRelist() {
 	select {
 	case x.newKeys <- struct{}{}:
-	default:
+	default: // A signal is already pending.
 	}
 }
 
-// withKeys returns a new set that has these keys too.
+// withKeys returns a new set that has the members of set and the keys.
 func withKeys(set map[string]bool, keys []string) map[string]bool {
 	all := make(map[string]bool, len(set)+len(keys))
 	maps.Copy(all, set)
@@ -155,24 +159,24 @@ func withKeys(set map[string]bool, keys []string) map[string]bool {
 	return all
 }
 
-// hasAll reports whether labels has all the keys. It is false for a nil set, even without keys.
-func hasAll(labels map[string]bool, keys []string) bool {
-	return labels != nil && !slices.ContainsFunc(keys, func(key string) bool { return !labels[key] })
+// hasAll reports whether set has all the keys. It is false for a nil set, even without keys.
+func hasAll(set map[string]bool, keys []string) bool {
+	return set != nil && !slices.ContainsFunc(keys, func(key string) bool { return !set[key] })
 }
 
-// NewFixed returns an index for --node-deployment. It has only one node, whose segment is the
-// topology local, or empty if that is nil. The index has already synced, its segment never changes,
-// and it must not be run. For any other node, Require returns topology.ErrNodeGone.
+// NewFixed returns an index for --node-deployment. The index has only one node, whose segment is
+// local, or is empty if local is nil. The index has already synced, its segment never changes, and it
+// must not be run. For any other node, Require returns topology.ErrNodeGone.
 func NewFixed(node string, local *csi.Topology) *Index {
 	x := newIndex(Config{})
 	segment := topology.SegmentOf(local.GetSegments())
 	keys := slices.Sorted(maps.Keys(segment.Map()))
 
 	x.own = &ownNode{name: node, segment: segment}
-	x.read = withKeys(nil, keys)
-	x.watched = x.read
+	x.listedKeys = withKeys(nil, keys)
+	x.driverKeys = x.listedKeys
 	x.csiNodesSynced = true
-	x.change(func() {
+	x.change(func() { // The Node and its CSINode exist, and the driver is registered.
 		x.table.setNode(node, true, segment)
 		x.table.setCSINode(node, true, true, keys)
 	})

@@ -131,7 +131,7 @@ func TestNoHandlerIsCalledBeforeAllLabelsAreRead(t *testing.T) {
 	if l.calls != 0 || x.HasSynced() {
 		t.Errorf("told {%s}, HasSynced %v, before the labels rack are read", l.texts(), x.HasSynced())
 	}
-	store{x.nodeStore(x.watchNewKeys())}.replace([]any{node("n1", "zone=a"), node("n2", "zone=b,rack=r")})
+	store{x.nodeStore(x.takeKeysToWatch())}.replace([]any{node("n1", "zone=a"), node("n2", "zone=b,rack=r")})
 	if want := "{zone=a} {rack=r,zone=b}"; l.calls != 1 || l.texts() != want || !x.HasSynced() {
 		t.Errorf("told {%s} in %d calls, HasSynced %v, want %s in one", l.texts(), l.calls, x.HasSynced(), want)
 	}

@@ -16,25 +16,27 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// The index keeps only those labels of Nodes that are topology keys of the driver. This file reads more
-// when the allowedTopologies of a StorageClass or the node affinity of a clone's source name them.
+// At first, the index keeps only those labels of Nodes that are topology keys of the driver. But the
+// allowedTopologies of a StorageClass, or the node affinity of a clone's source, can name any label.
+// This file loads those extra labels when a request needs them.
 
 const (
-	// labelsTimeout bounds the wait of one request for labels.
+	// labelsTimeout limits how long one request waits for extra labels.
 	labelsTimeout = 10 * time.Second
 	// ownLabelsMaxAge is how long the labels of an ownNode are used before they are read again.
 	ownLabelsMaxAge = 30 * time.Second
 )
 
-// ownNode is the only node of an index with --node-deployment. Its Node isn't watched, and is read
-// only if labels are needed that segment lacks.
+// ownNode is the node that the sidecar runs on with --node-deployment. The index doesn't watch this
+// Node. It reads the Node only when a request needs a label that isn't in the driver's topology.
 type ownNode struct {
-	name    string
+	name string
+	// segment is the topology that the driver reported for the node.
 	segment topology.Segment
 	// client reads the Node. If it is nil, only the labels in segment are known.
 	client metadata.Interface
 
-	// mu guards readAt. It is held during the request, so that concurrent claims share one.
+	// mu guards readAt. It is held while the Node is read, so that concurrent callers share one read.
 	mu     sync.Mutex
 	readAt time.Time
 }
@@ -46,85 +48,94 @@ func (x *Index) ReadLabelsWith(client metadata.Interface) *Index {
 	return x
 }
 
-// Reaches reports whether the node can reach a volume with that affinity, or fails if it cannot tell.
+// Reaches reports whether the node can access a volume with the given node affinity. It returns an
+// error if the node's labels can't be read.
 func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error) {
-	m, err := x.labeledMember(ctx, node, topology.AffinityKeys(affinity))
-	if err == nil && !m.NodeExists {
+	member, err := x.readMemberWithLabels(ctx, node, topology.AffinityKeys(affinity))
+	if err == nil && !member.NodeExists {
 		err = fmt.Errorf("read node %q: %w", node, topology.ErrNodeGone)
 	}
-	return err == nil && m.Reaches(node, affinity), err
+	return err == nil && member.Reaches(node, affinity), err
 }
 
-// labeledMember returns what is known about a node, including its labels with these keys.
-func (x *Index) labeledMember(ctx context.Context, node string, keys []string) (topology.Member, error) {
-	if err := x.needLabels(ctx, keys); err != nil {
+// readMemberWithLabels returns what is known about a node, including its labels with these keys.
+func (x *Index) readMemberWithLabels(ctx context.Context, node string, keys []string) (topology.Member, error) {
+	if err := x.loadLabels(ctx, keys); err != nil {
 		return topology.Member{}, err
 	}
-	return x.member(ctx, node)
+	return x.readMember(ctx, node)
 }
 
-// needLabels returns when the table has the labels with these keys. They are kept from then on.
-func (x *Index) needLabels(ctx context.Context, keys []string) error {
+// loadLabels blocks until the index has the Nodes' labels with these keys, for at most labelsTimeout.
+func (x *Index) loadLabels(ctx context.Context, keys []string) error {
 	ctx, cancel := context.WithTimeout(ctx, labelsTimeout)
 	defer cancel()
-	read := x.awaitLabels
+
+	load := x.awaitLabels
 	if x.own != nil {
-		read = x.readOwnLabels
+		load = x.readOwnLabels
 	}
-	if err := read(ctx, keys); err != nil {
+	if err := load(ctx, keys); err != nil {
 		return fmt.Errorf("%w with the keys %v: %w", topology.ErrLabelsUnread, keys, err)
 	}
 	return nil
 }
 
-// awaitLabels adds the keys to the watch of Nodes, and waits for its list.
+// awaitLabels makes the watch of Nodes keep the labels with these keys from now on. It then waits
+// until a complete list of Nodes has included those labels.
 func (x *Index) awaitLabels(ctx context.Context, keys []string) error {
 	for {
 		x.mu.Lock()
-		complete := hasAll(x.read, keys)
-		listed := x.listed
-		if !complete && !hasAll(x.wanted, keys) {
-			x.wanted = withKeys(x.wanted, keys)
-			x.listAgain()
+		isListed := hasAll(x.listedKeys, keys)
+		// Each list closes and replaces this channel. Taking it under the same lock as the check above
+		// ensures that no list is missed.
+		nextListDone := x.nextListDone
+		if !isListed && !hasAll(x.extraKeys, keys) {
+			x.extraKeys = withKeys(x.extraKeys, keys)
+			x.requestRelist()
 		}
 		x.mu.Unlock()
 
-		if complete {
+		if isListed {
 			return nil
 		}
 		select {
-		case <-listed:
+		case <-nextListDone: // This list may have begun before the keys were added, so check again.
 		case <-ctx.Done():
 			return errors.Join(context.Cause(ctx), x.LastError())
 		}
 	}
 }
 
-// readOwnLabels gets the Node, unless the driver's topology has the keys or its labels are recent.
+// readOwnLabels reads the sidecar's own Node and stores its labels in the index. It does nothing if
+// the driver's topology has all the keys, if there is no client, or if the last read is recent.
 func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
 	own := x.own
-	if _, ofDriver := own.segment.Project(keys); ofDriver || own.client == nil {
+	if _, hasAllKeys := own.segment.Project(keys); hasAllKeys || own.client == nil {
 		return nil
 	}
+
 	own.mu.Lock()
 	defer own.mu.Unlock()
 	if time.Since(own.readAt) < ownLabelsMaxAge {
 		return nil
 	}
+
 	node, err := own.client.Resource(nodesResource).Get(ctx, own.name, metav1.GetOptions{})
 	if err != nil {
 		return err
 	}
 	own.readAt = time.Now()
 
+	// If the driver's topology and the Node have the same key, the driver's value wins.
 	labels := own.segment.Map()
 	for key, value := range node.Labels {
-		if _, ofDriver := labels[key]; !ofDriver {
+		if _, isDriverKey := labels[key]; !isDriverKey {
 			labels[key] = value
 		}
 	}
 	x.change(func() { //nolint:contextcheck // The handlers take no context.
-		x.table.setNode(own.name, true, topology.SegmentOf(labels))
+		x.table.setNode(own.name, true, topology.SegmentOf(labels)) // true means that the Node exists.
 	})
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 func (x *Index) Unreachable(accessible []*csi.Topology) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	// A volume without topologies is accessible everywhere. An unsynced index may lack nodes.
 	if len(accessible) == 0 || !x.synced {
 		return false
 	}

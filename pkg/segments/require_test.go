@@ -131,7 +131,7 @@ func TestRequireWhileLabelsAreRead(t *testing.T) {
 	if _, err := x.Require(t.Context(), topology.Request{ClaimName: "c", Immediate: true}); err == nil || !strings.Contains(err.Error(), "being read") {
 		t.Errorf("error %v, want one that says that labels are being read", err)
 	}
-	store{x.nodeStore(x.watchNewKeys())}.replace([]any{node("n1", "zone=a,rack=r")})
+	store{x.nodeStore(x.takeKeysToWatch())}.replace([]any{node("n1", "zone=a,rack=r")})
 	if got, err := x.Require(t.Context(), topology.Request{ClaimName: "c", Immediate: true}); err != nil || len(got.GetRequisite()) != 1 {
 		t.Errorf("requirement %v, %v", got, err)
 	}

@@ -33,37 +33,37 @@ const listErrorInterval = 30 * time.Second
 // if a reflector is still running (see loop.RunUntil). It must be called only once.
 func (x *Index) Run(ctx context.Context) {
 	logger := klog.FromContext(ctx)
-	csiNodes := cache.NewReflectorWithOptions(
+	reflector := cache.NewReflectorWithOptions(
 		listerWatcher(x, "csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
 		&storagev1.CSINode{}, x.csiNodeStore(), cache.ReflectorOptions{Logger: &logger, Name: "csinodes"})
 	var running sync.WaitGroup
-	running.Go(func() { loop.RunUntil(ctx, csiNodes.RunWithContext) })
+	running.Go(func() { loop.RunUntil(ctx, reflector.RunWithContext) })
 	running.Go(func() { loop.RunUntil(ctx, x.watchNodes) })
 	running.Wait()
 }
 
-// watchNodes watches Nodes and keeps only the labels that are topology keys of the driver, or that
-// a request has needed. It therefore lists them again for each new key, which is rare.
+// watchNodes watches Nodes. It keeps only the labels that are topology keys of the driver, or that a
+// request has needed. Whenever another key is needed, which is rare, it lists the Nodes again.
 func (x *Index) watchNodes(ctx context.Context) {
 	logger := klog.FromContext(ctx)
-	x.waitForNewKeys(ctx)
+	x.waitForNewKeys(ctx) // The driver's keys are unknown until the CSINodes have been listed.
 	for ctx.Err() == nil {
-		keys := x.watchNewKeys()
+		keys := x.takeKeysToWatch()
 		logger.V(2).Info("Reading the topology labels of all nodes", "keys", slices.Sorted(maps.Keys(keys)))
-		nodes := cache.NewReflectorWithOptions(
+		reflector := cache.NewReflectorWithOptions(
 			listerWatcher(x, "nodes", x.cfg.Metadata.Resource(nodesResource), x.cfg.Metadata),
 			&metav1.PartialObjectMetadata{}, x.nodeStore(keys), cache.ReflectorOptions{Logger: &logger, Name: "nodes"})
 
-		watching, stop := context.WithCancel(ctx)
+		watchCtx, stopWatch := context.WithCancel(ctx)
 		var running sync.WaitGroup
-		running.Go(func() { loop.Restart(watching, component, nodes.RunWithContext) })
+		running.Go(func() { loop.Restart(watchCtx, component, reflector.RunWithContext) })
 		x.waitForNewKeys(ctx)
-		stop()
+		stopWatch()
 		running.Wait()
 	}
 }
 
-// waitForNewKeys returns when labels are needed that the watch doesn't keep, or when ctx ends.
+// waitForNewKeys blocks until the watch of Nodes is asked to keep more labels, or until ctx ends.
 func (x *Index) waitForNewKeys(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -71,16 +71,16 @@ func (x *Index) waitForNewKeys(ctx context.Context) {
 	}
 }
 
-// watchNewKeys adds the driver's keys to x.watched, and returns all keys that the next watch needs.
-func (x *Index) watchNewKeys() map[string]bool {
+// takeKeysToWatch updates x.driverKeys, and returns all label keys that the next watch must keep.
+func (x *Index) takeKeysToWatch() map[string]bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.watched = withKeys(x.watched, x.table.registeredKeys())
+	x.driverKeys = withKeys(x.driverKeys, x.table.registeredKeys())
 	select {
 	case <-x.newKeys: // The next watch covers a signal that is still pending.
 	default:
 	}
-	return withKeys(x.watched, slices.Collect(maps.Keys(x.wanted)))
+	return withKeys(x.driverKeys, slices.Collect(maps.Keys(x.extraKeys)))
 }
 
 // Live gets a node's CSINode from the API server and, if it exists, the Node. Either may be missing.
@@ -96,12 +96,12 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 	if err != nil {
 		return m, fmt.Errorf("read CSINode %q: %w", node, err)
 	}
-	entry := x.entry(csiNode)
+	entry := x.driverEntry(csiNode)
 	m.CSINodeExists = true
 	m.Registered = entry != nil
 	m.Keys = topology.KeySet(keysOf(entry))
 
-	object, err := x.cfg.Metadata.Resource(nodesResource).Get(ctx, node, metav1.GetOptions{})
+	nodeMeta, err := x.cfg.Metadata.Resource(nodesResource).Get(ctx, node, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return m, nil
 	}
@@ -110,12 +110,12 @@ func (x *Index) Live(ctx context.Context, node string) (topology.Member, error) 
 	}
 
 	x.mu.Lock()
-	watched := x.watched
-	wanted := x.wanted
+	driverKeys := x.driverKeys
+	extraKeys := x.extraKeys
 	x.mu.Unlock()
 	m.NodeExists = true
-	m.Labels = topology.Restrict(object.Labels, func(key string) bool {
-		return watched[key] || wanted[key] || slices.Contains(m.Keys, key)
+	m.Labels = topology.Restrict(nodeMeta.Labels, func(key string) bool {
+		return driverKeys[key] || extraKeys[key] || slices.Contains(m.Keys, key)
 	})
 	return m, nil
 }
@@ -129,31 +129,32 @@ type reader[L runtime.Object] interface {
 }
 
 // listerWatcher returns the reflector's source for a resource. It records errors for LastError, and
-// waits out an outage of the API server. client is the clientset that reader comes from.
-func listerWatcher[L runtime.Object](x *Index, resource string, reader reader[L], client any) cache.ListerWatcher {
+// waits out an outage of the API server. clientset is the clientset that client comes from.
+func listerWatcher[L runtime.Object](x *Index, resource string, client reader[L], clientset any) cache.ListerWatcher {
 	record := func(err error) { x.recordError(resource, err) }
 	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
-			list, err := reader.List(ctx, options)
+			list, err := client.List(ctx, options)
 			record(err)
-			var logged time.Time
-			outage.AwaitAccess(ctx, err, reader.List, func(err error) {
+
+			var loggedAt time.Time
+			outage.AwaitAccess(ctx, err, client.List, func(err error) {
 				record(err)
-				// The reflector logs the error only after this wait, which may need an admin to end.
-				if time.Since(logged) >= listErrorInterval {
-					logged = time.Now()
+				// The reflector logs the error only after this wait, which may last indefinitely.
+				if time.Since(loggedAt) >= listErrorInterval {
+					loggedAt = time.Now()
 					klog.FromContext(ctx).Error(err, "List failed, retrying", "resource", resource)
 				}
 			})
 			return list, err
 		},
 		WatchFuncWithContext: func(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
-			w, err := reader.Watch(ctx, options)
+			w, err := client.Watch(ctx, options)
 			record(err)
-			outage.Await(ctx, err, reader.List, record)
+			outage.Await(ctx, err, client.List, record)
 			return w, err
 		},
-	}, client)
+	}, clientset)
 }
 
 // recordError stores the error of the last request for a resource, which may be nil.
@@ -161,9 +162,9 @@ func (x *Index) recordError(resource string, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err == nil {
-		delete(x.failed, resource)
+		delete(x.lastErrors, resource)
 	} else {
-		x.failed[resource] = err
+		x.lastErrors[resource] = err
 	}
 }
 
@@ -171,8 +172,8 @@ func (x *Index) recordError(resource string, err error) {
 func (x *Index) LastError() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if err := x.failed["csinodes"]; err != nil {
+	if err := x.lastErrors["csinodes"]; err != nil {
 		return err
 	}
-	return x.failed["nodes"]
+	return x.lastErrors["nodes"]
 }

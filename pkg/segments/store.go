@@ -9,8 +9,8 @@ import (
 )
 
 // objectStore is the store into which a client-go reflector writes Nodes or CSINodes. Instead of
-// keeping the objects, it copies their topology to the index's table. Its functions, except trim,
-// are called with the index locked. An object for which one of them panics is skipped.
+// keeping the objects, it copies their topology to the index's table. All function fields except trim
+// are called with the index locked. If a function panics for an object, that object is skipped.
 type objectStore[T metav1.Object] struct {
 	index *Index
 	// set adds or updates an object in the table.
@@ -19,8 +19,8 @@ type objectStore[T metav1.Object] struct {
 	unset func(name string)
 	// exists reports whether the table has an object of this kind for the node.
 	exists func(record) bool
-	// listed is called after a complete list.
-	listed func()
+	// afterList is called after a complete list.
+	afterList func()
 	// trim copies only the fields that set reads. The reflector calls it while it streams a list.
 	trim func(T) any
 }
@@ -30,7 +30,7 @@ var _ cache.TransformingStore = objectStore[*storagev1.CSINode]{}
 // Add adds or updates an object.
 func (s objectStore[T]) Add(obj any) error {
 	if object, ok := obj.(T); ok {
-		guard(func() { s.index.change(func() { s.set(object) }) })
+		runGuarded(func() { s.index.change(func() { s.set(object) }) })
 	}
 	return nil
 }
@@ -41,7 +41,7 @@ func (s objectStore[T]) Update(obj any) error { return s.Add(obj) }
 // Delete removes an object.
 func (s objectStore[T]) Delete(obj any) error {
 	if object, ok := obj.(T); ok {
-		guard(func() { s.index.change(func() { s.unset(object.GetName()) }) })
+		runGuarded(func() { s.index.change(func() { s.unset(object.GetName()) }) })
 	}
 	return nil
 }
@@ -52,7 +52,7 @@ func (s objectStore[T]) Replace(list []any, _ string) error {
 		names := map[string]bool{}
 		for _, obj := range list {
 			if object, ok := obj.(T); ok {
-				guard(func() {
+				runGuarded(func() {
 					names[object.GetName()] = true
 					s.set(object)
 				})
@@ -64,7 +64,7 @@ func (s objectStore[T]) Replace(list []any, _ string) error {
 				s.unset(name)
 			}
 		}
-		s.listed()
+		s.afterList()
 	})
 	return nil
 }
@@ -84,24 +84,24 @@ func (s objectStore[T]) Transformer() cache.TransformFunc {
 
 // nodeStore returns the store for Nodes, which reads only the labels with these keys.
 func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
-	known := func(key string) bool { return keys[key] }
+	isKept := func(key string) bool { return keys[key] }
 	return objectStore[*metav1.PartialObjectMetadata]{
 		index: x,
 		set: func(n *metav1.PartialObjectMetadata) {
-			x.table.setNode(n.Name, true, topology.Restrict(n.Labels, known))
+			x.table.setNode(n.Name, true, topology.Restrict(n.Labels, isKept))
 		},
 		unset:  func(name string) { x.table.setNode(name, false, topology.Segment{}) },
 		exists: func(n record) bool { return n.nodeExists },
-		listed: func() {
-			close(x.listed)
-			x.read = keys
-			x.listed = make(chan struct{})
+		afterList: func() {
+			close(x.nextListDone) // This wakes the requests that wait for labels.
+			x.listedKeys = keys
+			x.nextListDone = make(chan struct{})
 		},
 		trim: func(n *metav1.PartialObjectMetadata) any {
 			return &metav1.PartialObjectMetadata{TypeMeta: n.TypeMeta, ObjectMeta: metav1.ObjectMeta{
 				Name:            n.Name,
 				ResourceVersion: n.ResourceVersion,
-				Labels:          topology.Restrict(n.Labels, known).Map(),
+				Labels:          topology.Restrict(n.Labels, isKept).Map(),
 			}}
 		},
 	}
@@ -112,18 +112,18 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 	return objectStore[*storagev1.CSINode]{
 		index: x,
 		set: func(n *storagev1.CSINode) {
-			entry := x.entry(n)
+			entry := x.driverEntry(n)
 			x.table.setCSINode(n.Name, true, entry != nil, topology.KeySet(keysOf(entry)))
 		},
-		unset:  func(name string) { x.table.setCSINode(name, false, false, nil) },
-		exists: func(n record) bool { return n.csiNodeExists },
-		listed: func() { x.csiNodesSynced = true },
+		unset:     func(name string) { x.table.setCSINode(name, false, false, nil) },
+		exists:    func(n record) bool { return n.csiNodeExists },
+		afterList: func() { x.csiNodesSynced = true },
 		trim: func(n *storagev1.CSINode) any {
 			trimmed := &storagev1.CSINode{
 				TypeMeta:   n.TypeMeta,
 				ObjectMeta: metav1.ObjectMeta{Name: n.Name, ResourceVersion: n.ResourceVersion},
 			}
-			if entry := x.entry(n); entry != nil {
+			if entry := x.driverEntry(n); entry != nil {
 				trimmed.Spec.Drivers = []storagev1.CSINodeDriver{{Name: entry.Name, TopologyKeys: entry.TopologyKeys}}
 			}
 			return trimmed
@@ -131,8 +131,8 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 	}
 }
 
-// entry returns the driver's entry in a CSINode, or nil if the driver is not registered there.
-func (x *Index) entry(n *storagev1.CSINode) *storagev1.CSINodeDriver {
+// driverEntry returns the driver's entry in a CSINode, or nil if the driver is not registered there.
+func (x *Index) driverEntry(n *storagev1.CSINode) *storagev1.CSINodeDriver {
 	for i := range n.Spec.Drivers {
 		if n.Spec.Drivers[i].Name == x.cfg.Driver {
 			return &n.Spec.Drivers[i]

@@ -23,23 +23,24 @@ type table struct {
 	segments map[topology.Segment]int
 	// changed holds the segments that were added (true) or removed (false) since takeChanges.
 	changed map[topology.Segment]bool
+
 	// version counts the changes of nodes, so that an outdated termList can be recognized.
 	version int
-	// all has a term for each segment.
+	// all caches the result of allTerms.
 	all termList
-	// admitted holds recent results of admittedTerms.
-	admitted []*admittedList
+	// filtered holds recent results of filteredTerms.
+	filtered []*filteredList
 }
 
-// admittedList has the terms of the nodes whose labels satisfy allowed.
-type admittedList struct {
+// filteredList caches the terms of the nodes whose labels satisfy a StorageClass's allowedTopologies.
+type filteredList struct {
 	keys    []string
 	allowed []corev1.TopologySelectorTerm
 	terms   termList
 }
 
-// maxAdmitted is how many lists table.admitted keeps.
-const maxAdmitted = 16
+// maxFilteredLists is how many lists table.filtered keeps.
+const maxFilteredLists = 16
 
 // record is what is known of the Node and the CSINode of one name.
 type record struct {
@@ -88,10 +89,11 @@ func (t *table) setNode(name string, exists bool, labels topology.Segment) {
 // deleted. keys must be sorted and unique, as topology.KeySet returns them.
 func (t *table) setCSINode(name string, exists, registered bool, keys []string) {
 	node := t.nodes[name]
-	old := node.set
+	oldSet := node.set
 	node.csiNodeExists = exists
 	node.registered = registered
 	node.set = nil
+
 	if len(keys) > 0 {
 		id := setID(keys)
 		if t.sets[id] == nil {
@@ -102,19 +104,20 @@ func (t *table) setCSINode(name string, exists, registered bool, keys []string) 
 	}
 	t.put(name, node)
 
-	if old != nil {
-		if old.csiNodes--; old.csiNodes == 0 {
-			delete(t.sets, setID(old.keys))
+	// Drop the node's previous set of keys if no other CSINode has it.
+	if oldSet != nil {
+		if oldSet.csiNodes--; oldSet.csiNodes == 0 {
+			delete(t.sets, setID(oldSet.keys))
 		}
 	}
 }
 
 func setID(keys []string) string { return strings.Join(keys, "\x00") }
 
-// put replaces the record of a node and updates the segments.
+// put replaces the record of a node, and moves the node from its previous segment to its new one.
 func (t *table) put(name string, node record) {
-	before := t.nodes[name]
-	if node == before {
+	previous := t.nodes[name]
+	if node == previous {
 		return
 	}
 
@@ -124,7 +127,7 @@ func (t *table) put(name string, node record) {
 			t.recordChange(segment, true)
 		}
 	}
-	if segment, ok := before.member().Segment(); ok {
+	if segment, ok := previous.member().Segment(); ok {
 		if t.segments[segment]--; t.segments[segment] == 0 {
 			delete(t.segments, segment)
 			t.recordChange(segment, false)
@@ -180,39 +183,41 @@ func (t *table) registeredKeys() []string {
 func (t *table) allTerms() *topology.Terms {
 	list := &t.all
 	if len(t.sets) == 1 {
+		// With only one set of keys, termsOf has the same result, so the two share one cached list.
 		for _, set := range t.sets {
-			list = &set.terms // Share the list with the claims that have a selected node.
+			list = &set.terms
 		}
 	}
-	return t.update(list, func() map[topology.Segment]int { return t.segments })
+	return t.refreshTerms(list, func() map[topology.Segment]int { return t.segments })
 }
 
-// termsOf returns the terms of the nodes where the driver registered all these keys, reduced to them.
+// termsOf returns the terms of the nodes where the driver registered all these keys. Each term has
+// only these keys.
 func (t *table) termsOf(keys []string) *topology.Terms {
-	set, ok := t.sets[setID(keys)]
-	if !ok {
+	set, isKnownSet := t.sets[setID(keys)]
+	if !isKnownSet {
 		set = &keySet{} // No CSINode has exactly these keys, so the list is not cached.
 	}
-	return t.update(&set.terms, func() map[topology.Segment]int {
-		if ok && len(t.sets) == 1 {
-			return t.segments
+	return t.refreshTerms(&set.terms, func() map[topology.Segment]int {
+		if isKnownSet && len(t.sets) == 1 {
+			return t.segments // No node has other keys, so there is nothing to filter or reduce.
 		}
 		return t.project(keys, func(topology.Segment) bool { return true })
 	})
 }
 
-// admittedTerms is like termsOf, but only for the nodes whose labels satisfy the allowedTopologies
+// filteredTerms is like termsOf, but only for the nodes whose labels satisfy the allowedTopologies
 // of a class. The content of allowed must never change.
-func (t *table) admittedTerms(keys []string, allowed []corev1.TopologySelectorTerm) *topology.Terms {
-	at := slices.IndexFunc(t.admitted, func(l *admittedList) bool {
+func (t *table) filteredTerms(keys []string, allowed []corev1.TopologySelectorTerm) *topology.Terms {
+	at := slices.IndexFunc(t.filtered, func(l *filteredList) bool {
 		return slices.Equal(l.keys, keys) && reflect.DeepEqual(l.allowed, allowed)
 	})
 	if at < 0 {
-		at = 0
-		t.admitted = slices.Insert(t.admitted[:min(len(t.admitted), maxAdmitted-1)], at,
-			&admittedList{keys: keys, allowed: allowed})
+		at = 0 // Insert a new list at the front, and drop the oldest list if the cache is full.
+		t.filtered = slices.Insert(t.filtered[:min(len(t.filtered), maxFilteredLists-1)], at,
+			&filteredList{keys: keys, allowed: allowed})
 	}
-	return t.update(&t.admitted[at].terms, func() map[topology.Segment]int {
+	return t.refreshTerms(&t.filtered[at].terms, func() map[topology.Segment]int {
 		return t.project(keys, func(labels topology.Segment) bool { return labels.AllowedBy(allowed) })
 	})
 }
@@ -235,34 +240,35 @@ func (t *table) project(keys []string, selected func(labels topology.Segment) bo
 // keyless reports whether the driver is registered on some node, and has topology keys on none.
 func (t *table) keyless() bool { return len(t.sets) == 0 && t.segments[topology.Segment{}] > 0 }
 
-// update recomputes an outdated list and returns its Terms, which are the same object if no term was
-// added or removed. A new object shares the other terms with the old one, which requests still hold.
-func (t *table) update(l *termList, terms func() map[topology.Segment]int) *topology.Terms {
-	if l.terms != nil && l.version == t.version {
-		return l.terms
+// refreshTerms returns the Terms of a cached list, after recomputing them if the list is outdated. If
+// a term was added or removed, the result is a new object, because requests still hold the old one.
+// The two objects share their common terms.
+func (t *table) refreshTerms(list *termList, countNodes func() map[topology.Segment]int) *topology.Terms {
+	if list.terms != nil && list.version == t.version {
+		return list.terms
 	}
 
-	found := terms()
-	old := l.terms.Segments()
-	removed := false
+	nodeCounts := countNodes()
+	old := list.terms.Segments()
+	anyRemoved := false
 	known := make(map[topology.Segment]bool, len(old)+1)
 	known[topology.Segment{}] = true // The empty segment is never a term.
 	for _, s := range old {
 		known[s] = true
-		removed = removed || found[s] == 0
+		anyRemoved = anyRemoved || nodeCounts[s] == 0
 	}
 	var added []topology.Segment
-	for s := range found {
+	for s := range nodeCounts {
 		if !known[s] {
 			added = append(added, s)
 		}
 	}
 
-	if l.terms == nil || removed || len(added) > 0 {
-		l.terms = l.terms.Update(func(s topology.Segment) bool { return found[s] == 0 }, added)
+	if list.terms == nil || anyRemoved || len(added) > 0 {
+		list.terms = list.terms.Update(func(s topology.Segment) bool { return nodeCounts[s] == 0 }, added)
 	}
-	l.version = t.version
-	return l.terms
+	list.version = t.version
+	return list.terms
 }
 
 func (n record) member() topology.Member {

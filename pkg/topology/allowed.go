@@ -21,25 +21,26 @@ func expand(allowed []corev1.TopologySelectorTerm) ([]Segment, error) {
 	}
 	segments := make([]Segment, 0, size)
 	for _, entry := range allowed {
-		if expressions := effective(entry); len(expressions) > 0 {
+		if expressions := effectiveExpressions(entry); len(expressions) > 0 {
 			segments = appendProduct(segments, expressions)
 		}
 	}
 	return canonical(segments), nil
 }
 
-// expandedSize returns the number of segments that allowed expands to, including duplicates.
+// expandedSize returns the number of segments that allowed expands to, including duplicates. It
+// returns an error if that number exceeds maxTerms.
 func expandedSize(allowed []corev1.TopologySelectorTerm) (int, error) {
 	total := 0
 	for _, entry := range allowed {
-		expressions := effective(entry)
+		expressions := effectiveExpressions(entry)
 		if len(expressions) == 0 {
 			continue
 		}
 		size := 1
 		for _, e := range expressions {
 			if size *= len(e.Values); size > maxTerms {
-				break
+				break // Stop before the product can overflow.
 			}
 		}
 		if total += size; total > maxTerms {
@@ -52,14 +53,14 @@ func expandedSize(allowed []corev1.TopologySelectorTerm) (int, error) {
 // satisfies reports whether the segment satisfies an entry of allowed.
 func satisfies(segment Segment, allowed []corev1.TopologySelectorTerm) bool {
 	return slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool {
-		expressions := effective(entry)
+		expressions := effectiveExpressions(entry)
 		for _, e := range expressions {
 			value, ok := segment.Get(e.Key)
 			if !ok || !slices.Contains(e.Values, value) {
 				return false
 			}
 		}
-		return len(expressions) > 0
+		return len(expressions) > 0 // An entry without expressions matches nothing.
 	})
 }
 
@@ -84,12 +85,15 @@ func otherKeys(allowed []corev1.TopologySelectorTerm, known []string) []string {
 
 // isEmptyTopology reports whether allowed expands to no segment.
 func isEmptyTopology(allowed []corev1.TopologySelectorTerm) bool {
-	return !slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool { return len(effective(entry)) > 0 })
+	return !slices.ContainsFunc(allowed, func(entry corev1.TopologySelectorTerm) bool {
+		return len(effectiveExpressions(entry)) > 0
+	})
 }
 
-// effective returns the expressions of an entry that follow the last one without values. Normally
-// that is all of them, because API validation refuses expressions without values.
-func effective(entry corev1.TopologySelectorTerm) []corev1.TopologySelectorLabelRequirement {
+// effectiveExpressions returns the expressions of an entry that count. Normally all of them count,
+// because API validation refuses an expression without values. If there is such an expression anyway,
+// only the expressions after the last such one count.
+func effectiveExpressions(entry corev1.TopologySelectorTerm) []corev1.TopologySelectorLabelRequirement {
 	expressions := entry.MatchLabelExpressions
 	for i, expression := range slices.Backward(expressions) {
 		if len(expression.Values) == 0 {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// minEncoded is the number of topologies from which the wire format of a CreateVolume
-	// requirement is cached. Marshaling a shorter list again costs less than looking it up.
+	// minEncoded is how many terms (topologies) a CreateVolume requirement must have for its wire
+	// format to be cached. Marshaling a shorter list again costs less than looking it up.
 	minEncoded = 16
 	// maxEncodedBytes bounds the size of the encodings that an Encoder caches.
 	maxEncodedBytes = 16 << 20
@@ -23,10 +23,11 @@ const (
 	fieldPreferred protowire.Number = 2
 )
 
-// Encoder caches the wire format of requirements that share a list of terms, so that a call copies bytes
-// and does not marshal every term twice. The zero value is ready for use. It is safe for concurrent use.
+// Encoder caches the wire format of requirements that share a list of terms. Each CreateVolume call
+// then copies bytes, instead of marshaling every term as both requisite and preferred. The zero value
+// is ready for use. It is safe for concurrent use.
 //
-// With 2,000 nodes, a new volume costs 2.5 ms of CPU time with it, and 8.8 ms with proto.Marshal alone.
+// With 2,000 nodes, a new volume costs 2.5 ms of CPU time with an Encoder, and 8.8 ms without.
 type Encoder struct {
 	recent[[]*csi.Topology, *encodedList]
 }
@@ -41,15 +42,17 @@ type encodedList struct {
 	bytes []byte
 	// left has the offset of each preferred term in the left part.
 	left []int
-	// right has the same for the right part.
+	// right has the offset of each preferred term in the right part.
 	right []int
 }
 
 func (l *encodedList) share() float64 { return float64(len(l.bytes)) / maxEncodedBytes }
 
-// Compact returns a requirement that is the same as r on the wire. If r is long and its preferred
-// terms are a rotation of the requisite ones, as Require builds them, the result holds both as unknown
-// protobuf fields, so its getters return nothing. Otherwise it is r. The terms of r must never change.
+// Compact returns a requirement that is the same as r on the wire. The terms of r must never change.
+//
+// If r is long and its preferred terms are a rotation of the requisite ones, as Require builds them,
+// the result holds the cached bytes as unknown protobuf fields. Its getters then return nothing. In
+// all other cases, Compact returns r itself.
 func (e *Encoder) Compact(r *csi.TopologyRequirement) (*csi.TopologyRequirement, error) {
 	n := len(r.GetRequisite())
 	if n < minEncoded || len(r.GetPreferred()) != n || len(r.ProtoReflect().GetUnknown()) > 0 {
@@ -76,8 +79,8 @@ func rotation(requisite, preferred []*csi.Topology) int {
 	if first < 0 {
 		return -1
 	}
-	left := len(requisite) - first
-	if slices.Equal(requisite[first:], preferred[:left]) && slices.Equal(requisite[:first], preferred[left:]) {
+	tailLen := len(requisite) - first
+	if slices.Equal(requisite[first:], preferred[:tailLen]) && slices.Equal(requisite[:first], preferred[tailLen:]) {
 		return first
 	}
 	return -1

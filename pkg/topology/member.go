@@ -17,7 +17,7 @@ type Member struct {
 	Registered bool
 	// Keys are the topology keys that the driver registered on the node, as KeySet returns them.
 	Keys []string
-	// Labels are the topology labels of the Node. Others may be among them.
+	// Labels are the topology labels of the Node, and may include other labels too.
 	Labels Segment
 }
 
@@ -30,8 +30,8 @@ func (m Member) Segment() (Segment, bool) {
 	return m.Labels.Project(m.Keys)
 }
 
-// Select is like Segment for the selected node of a claim, but requires topology keys, and returns an
-// error that says what is missing. That wraps ErrNodeGone if the Node or the CSINode does not exist.
+// Select returns the segment of a claim's selected node. Unlike Segment, it requires topology keys.
+// Its error says what is missing, and wraps ErrNodeGone if the Node or CSINode doesn't exist.
 func (m Member) Select(node string) (Segment, error) {
 	if !m.CSINodeExists {
 		return Segment{}, fmt.Errorf("read CSINode %q of the selected node: not found: %w", node, ErrNodeGone)
@@ -46,7 +46,7 @@ func (m Member) Select(node string) (Segment, error) {
 			node, strings.Join(m.Keys, " "), ErrNodeGone)
 	}
 	if len(m.Keys) == 0 {
-		return Segment{}, checkKeyless(Request{SelectedNode: node})
+		return Segment{}, checkKeyless(Request{SelectedNode: node}) // Without Optional, this is an error.
 	}
 
 	segment, ok := m.Labels.Project(m.Keys)
@@ -76,11 +76,11 @@ func KeySet(keys []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(keys)))
 }
 
-// Restrict returns the segment of those pairs whose key the function keys accepts.
-func Restrict(pairs map[string]string, keys func(string) bool) Segment {
+// Restrict returns the segment of the pairs for whose key keep returns true.
+func Restrict(pairs map[string]string, keep func(string) bool) Segment {
 	var list []pair
 	for key, value := range pairs {
-		if keys(key) {
+		if keep(key) {
 			list = append(list, pair{key, value})
 		}
 	}

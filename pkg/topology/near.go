@@ -12,8 +12,8 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
-// ErrLabelsUnread means that labels of Nodes other than the driver's topology keys could not be read.
-// They are needed, for example, to place a clone near its source, whose node affinity names them.
+// ErrLabelsUnread means that Node labels beyond the driver's topology keys could not be read. Such
+// labels are needed, for example, if the node affinity of a clone's source names them.
 var ErrLabelsUnread = errors.New("cannot read the labels of Nodes")
 
 // AffinityKeys returns the label keys of a node affinity, sorted.
@@ -29,10 +29,10 @@ func AffinityKeys(affinity *corev1.VolumeNodeAffinity) []string {
 
 // DescribeAffinity formats a node affinity for messages. It returns "" if all nodes are allowed.
 func DescribeAffinity(affinity *corev1.VolumeNodeAffinity) string {
-	return strings.Join(listed(affinityTerms(affinity), func(term corev1.NodeSelectorTerm) string {
+	return strings.Join(abbreviate(affinityTerms(affinity), func(term corev1.NodeSelectorTerm) string {
 		var parts []string
 		for _, e := range slices.Concat(term.MatchExpressions, term.MatchFields) {
-			values := strings.Join(listed(e.Values, func(value string) string { return value }), ",")
+			values := strings.Join(abbreviate(e.Values, func(value string) string { return value }), ",")
 			if e.Operator == corev1.NodeSelectorOpIn && len(e.Values) == 1 {
 				parts = append(parts, e.Key+"="+values)
 			} else {
@@ -50,13 +50,14 @@ func affinityTerms(affinity *corev1.VolumeNodeAffinity) []corev1.NodeSelectorTer
 	return affinity.Required.NodeSelectorTerms
 }
 
-// Reaches reports whether this node, which has that name, can reach a volume with the node affinity.
+// Reaches reports whether m can access a volume with the node affinity. node is the name of m.
 func (m Member) Reaches(node string, affinity *corev1.VolumeNodeAffinity) bool {
-	return reachedFrom(affinity, node)(m.Labels.Map())
+	return affinityMatcher(affinity, node)(m.Labels.Map())
 }
 
-// reachedFrom returns a test of whether labels satisfy the affinity. node is empty if it is unknown.
-func reachedFrom(affinity *corev1.VolumeNodeAffinity, node string) func(labels map[string]string) bool {
+// affinityMatcher returns a function that reports whether a node's labels satisfy the affinity. node
+// is the name of that node, or is empty if the name is unknown.
+func affinityMatcher(affinity *corev1.VolumeNodeAffinity, node string) func(labels map[string]string) bool {
 	if len(affinityTerms(affinity)) == 0 {
 		return func(map[string]string) bool { return true }
 	}
@@ -68,17 +69,19 @@ func reachedFrom(affinity *corev1.VolumeNodeAffinity, node string) func(labels m
 	}
 }
 
-// nearFirst moves to the front the topologies from which a volume with the affinity can be reached.
-// If none matches, perhaps because they lack the affinity's keys, it moves those of the nodes that
-// can reach the volume. nodeLabels may be nil.
+// nearFirst reorders the terms of a CreateVolume request, so that the terms from which a volume with
+// the affinity is accessible come first. nodeLabels returns the labels of all nodes, and may be nil.
 func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeLabels func() []Segment) []*csi.Topology {
-	reaches := reachedFrom(affinity, "")
+	reaches := affinityMatcher(affinity, "")
 	if sorted, found := toFront(terms, reaches); found || nodeLabels == nil {
 		return sorted
 	}
-	near := slices.DeleteFunc(nodeLabels(), func(node Segment) bool { return !reaches(node.Map()) })
+
+	// No term matches, perhaps because the affinity has keys that the terms lack. So find the nodes
+	// that can access the volume, and prefer the terms that those nodes belong to.
+	nearNodes := slices.DeleteFunc(nodeLabels(), func(node Segment) bool { return !reaches(node.Map()) })
 	sorted, _ := toFront(terms, func(term map[string]string) bool {
-		return slices.ContainsFunc(near, SegmentOf(term).In)
+		return slices.ContainsFunc(nearNodes, SegmentOf(term).In)
 	})
 	return sorted
 }

@@ -8,9 +8,9 @@ import (
 // maxRecent is how many results a cache of topology terms, or of their encodings, holds at most.
 const maxRecent = 16
 
-// recent is a small LRU cache for keys that aren't comparable. Each value reports its share of the
-// size limit, and old results are evicted once the shares exceed one or there are more than maxRecent.
-// The latest result is always kept. The zero value is ready to use, and is safe for concurrent use.
+// recent is a small LRU cache for keys that aren't comparable. The share method of a value returns the
+// fraction of the cache's capacity that the value takes up. The zero value is ready to use, and is
+// safe for concurrent use.
 type recent[K any, V interface{ share() float64 }] struct {
 	mu sync.Mutex
 	// results begins with the most recently used one.
@@ -38,8 +38,10 @@ func (r *recent[K, V]) get(key K, same func(a, b K) bool, create func() (V, erro
 			return found.value, err
 		}
 	}
-
 	r.results = slices.Insert(r.results, 0, found)
+
+	// Evict the oldest results if there are more than maxRecent, or if their shares exceed the
+	// capacity. The latest result is kept however large it is.
 	total := 0.0
 	for i, known := range r.results {
 		if total += known.value.share(); i == maxRecent || i > 0 && total > 1 {

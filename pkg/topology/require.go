@@ -29,24 +29,28 @@ type Request struct {
 	AllowedTopologies []corev1.TopologySelectorTerm
 	// SelectedNode is the node that was selected for the claim, if there is one.
 	SelectedNode string
-	// Strict requires the segment of the selected node and no other (--strict-topology).
+
+	// Strict makes the segment of the selected node the only term (--strict-topology).
 	Strict bool
-	// Immediate requires the segments of the cluster if there is neither a selected node nor
-	// allowedTopologies (--immediate-topology).
+	// Immediate makes all segments of the cluster the terms of a claim that has neither a selected
+	// node nor allowedTopologies (--immediate-topology).
 	Immediate bool
-	// KeepNodeTopology (--keep-node-topology) applies to claims with a selected node. Instead of
-	// allowedTopologies, it sends the cluster's segments that satisfy them, so that the first preferred
-	// term is the node's complete segment. It also lets allowedTopologies name any label of the nodes.
+	// KeepNodeTopology (--keep-node-topology) applies to claims with a selected node. The terms are
+	// then the cluster's segments that satisfy allowedTopologies, rather than allowedTopologies
+	// themselves, so the first preferred term is the node's complete segment. It also lets
+	// allowedTopologies name any label of the nodes.
 	KeepNodeTopology bool
-	// Optional requires nothing of a driver that is registered without keys, unless there are
-	// allowedTopologies (--topology-optional).
+	// Optional means that a driver without topology keys gets no requirement rather than an error,
+	// unless the class has allowedTopologies (--topology-optional).
 	Optional bool
+
 	// Near is the node affinity of a clone's source, or nil. Without a selected node, the terms
 	// from which the source can be reached are preferred.
 	Near *corev1.VolumeNodeAffinity
-	// Hint is the first preferred term of an earlier process's request, or nil. Restricted to the
-	// driver's keys, it stands in for a SelectedNode that does not exist, which is otherwise an
-	// error. Without a selected node, it stays the first preferred term.
+	// Hint is the first preferred term of the request that an earlier process sent, or nil. If
+	// SelectedNode does not exist, Hint is restricted to the driver's keys and stands in for that
+	// node. Without a Hint, a missing node is an error. If no node is selected, Hint stays the first
+	// preferred term.
 	Hint map[string]string
 }
 
@@ -76,11 +80,11 @@ func (r Request) NeedsTerms() bool {
 type Facts struct {
 	// Node is the segment of the selected node, if there is one.
 	Node Segment
-	// Keys are, for error messages, the topology keys that the driver registered on the selected
-	// node, or else on any node.
+	// Keys are the topology keys that the driver registered on the selected node or, if none is
+	// selected, on any node. Require uses them for error messages.
 	Keys []string
-	// Terms are the segments of all nodes. For a selected node they are only those with all of
-	// Keys, restricted to Keys. They are used only if Request.NeedsTerms returns true.
+	// Terms are the segments of all nodes. If a node is selected, they cover only the nodes that have
+	// all of Keys, and have no other keys. They are used only if Request.NeedsTerms returns true.
 	Terms *Terms
 	// Expansions, if not nil, caches the terms of allowedTopologies.
 	Expansions *Expansions
@@ -97,37 +101,39 @@ type Facts struct {
 // Require returns the accessibility requirement for a request, or nil if it needs none. The
 // preferred terms are a rotation of the requisite ones, unless Near or Hint moves some to the
 // front. The result shares its terms with other results and must not be changed.
-func Require(r Request, f Facts) (*csi.TopologyRequirement, error) {
-	if f.Keyless && (r.SelectedNode != "" || r.NeedsTerms()) {
-		return nil, checkKeyless(r)
+func Require(req Request, facts Facts) (*csi.TopologyRequirement, error) {
+	// A driver without topology keys has no segments, which matters if the terms come from nodes.
+	if facts.Keyless && (req.SelectedNode != "" || req.NeedsTerms()) {
+		return nil, checkKeyless(req)
 	}
-	if f.Admitted {
-		r.AllowedTopologies = nil
+	if facts.Admitted {
+		req.AllowedTopologies = nil // The caller has applied them.
 	}
-	if r.SelectedNode != "" {
-		return requireNode(r, f)
+	if req.SelectedNode != "" {
+		return requireNode(req, facts)
 	}
-	if len(r.AllowedTopologies) == 0 && !r.Immediate {
+	if len(req.AllowedTopologies) == 0 && !req.Immediate {
 		return nil, nil
 	}
 
-	terms, err := requisite(r, f)
+	terms, err := requisite(req, facts)
 	if err != nil || terms.Len() == 0 {
 		return nil, err
 	}
-	requirement := terms.requirement(spread(r.ClaimName, string(r.ClaimUID), terms.Len()))
-	if r.Near != nil {
-		requirement.Preferred = nearFirst(requirement.GetPreferred(), r.Near, f.NodeLabels)
+	requirement := terms.requirement(spread(req.ClaimName, string(req.ClaimUID), terms.Len()))
+	if req.Near != nil {
+		requirement.Preferred = nearFirst(requirement.GetPreferred(), req.Near, facts.NodeLabels)
 	}
-	if r.Hint != nil {
+	if req.Hint != nil {
 		requirement.Preferred, _ = toFront(requirement.GetPreferred(), func(term map[string]string) bool {
-			return maps.Equal(term, r.Hint)
+			return maps.Equal(term, req.Hint)
 		})
 	}
 	return requirement, nil
 }
 
-// checkKeyless returns nil if a driver that is registered without keys needs no requirement.
+// checkKeyless returns an error unless the request may do without a requirement when the driver has no
+// topology keys.
 func checkKeyless(r Request) error {
 	problem := "no available topology found: no node has registered the driver with a topology key"
 	if r.SelectedNode != "" {
@@ -144,23 +150,23 @@ func checkKeyless(r Request) error {
 }
 
 // requireNode is Require for a claim with a selected node.
-func requireNode(r Request, f Facts) (*csi.TopologyRequirement, error) {
-	if r.Strict {
-		if len(r.AllowedTopologies) > 0 && !satisfies(f.Node, r.AllowedTopologies) {
+func requireNode(req Request, facts Facts) (*csi.TopologyRequirement, error) {
+	if req.Strict {
+		if len(req.AllowedTopologies) > 0 && !satisfies(facts.Node, req.AllowedTopologies) {
 			return nil, fmt.Errorf("topology {%s} of the selected node %q is not in allowedTopologies %s%s",
-				f.Node, r.SelectedNode, describe(r.AllowedTopologies), adviseLabels(r, f))
+				facts.Node, req.SelectedNode, describe(req.AllowedTopologies), adviseLabels(req, facts))
 		}
-		return NewTerms([]Segment{f.Node}).requirement(0), nil
+		return NewTerms([]Segment{facts.Node}).requirement(0), nil
 	}
 
-	terms, err := requisite(r, f)
+	terms, err := requisite(req, facts)
 	if err != nil || terms.Len() == 0 {
 		return nil, err
 	}
-	first := terms.firstIn(f.Node)
+	first := terms.firstIn(facts.Node)
 	if first < 0 {
 		return nil, fmt.Errorf("topology {%s} of the selected node %q is not in the requisite topology %s%s",
-			f.Node, r.SelectedNode, terms.describe(), adviseLabels(r, f))
+			facts.Node, req.SelectedNode, terms.describe(), adviseLabels(req, facts))
 	}
 	return terms.requirement(first), nil
 }
@@ -174,27 +180,28 @@ func adviseLabels(r Request, f Facts) string {
 }
 
 // requisite returns the required terms. They are empty only if allowedTopologies expand to nothing.
-func requisite(r Request, f Facts) (*Terms, error) {
-	if len(r.AllowedTopologies) > 0 && (isEmptyTopology(r.AllowedTopologies) || !r.NeedsTerms()) {
-		return f.Expansions.terms(r.AllowedTopologies)
+func requisite(req Request, facts Facts) (*Terms, error) {
+	// allowedTopologies become the terms directly, unless they must filter the cluster's segments.
+	if len(req.AllowedTopologies) > 0 && (isEmptyTopology(req.AllowedTopologies) || !req.NeedsTerms()) {
+		return facts.Expansions.terms(req.AllowedTopologies)
 	}
 
-	terms := f.Terms
-	if r.SelectedNode != "" {
+	terms := facts.Terms
+	if req.SelectedNode != "" {
 		// The terms may lack the node if it comes from a hint or from the API server.
-		terms = terms.with(f.Node)
+		terms = terms.with(facts.Node)
 	}
 	if terms.Len() == 0 {
-		return nil, noTerms(f.Keys)
+		return nil, noTerms(facts.Keys)
 	}
-	if len(r.AllowedTopologies) == 0 {
+	if len(req.AllowedTopologies) == 0 {
 		return terms, nil
 	}
 
-	allowed := terms.satisfying(r.AllowedTopologies)
+	allowed := terms.satisfying(req.AllowedTopologies)
 	if allowed.Len() == 0 {
 		return nil, fmt.Errorf("no available topology found: allowedTopologies %s match none of %s",
-			describe(r.AllowedTopologies), terms.describe())
+			describe(req.AllowedTopologies), terms.describe())
 	}
 	return allowed, nil
 }
@@ -212,8 +219,8 @@ func noTerms(keys []string) error {
 // maxListed bounds the lists in error messages, which are recorded as events.
 const maxListed = 10
 
-// listed returns the first maxListed items as texts, and the number of the others.
-func listed[T any](items []T, text func(T) string) []string {
+// abbreviate formats the first maxListed items, and appends "and N more" if there are others.
+func abbreviate[T any](items []T, text func(T) string) []string {
 	var texts []string
 	for _, item := range items[:min(len(items), maxListed)] {
 		texts = append(texts, text(item))
@@ -225,15 +232,15 @@ func listed[T any](items []T, text func(T) string) []string {
 }
 
 func (t *Terms) describe() string {
-	texts := listed(t.Segments(), func(s Segment) string { return "{" + s.String() + "}" })
+	texts := abbreviate(t.Segments(), func(s Segment) string { return "{" + s.String() + "}" })
 	return "[" + strings.Join(texts, " ") + "]"
 }
 
 func describe(allowed []corev1.TopologySelectorTerm) string {
-	texts := listed(allowed, func(entry corev1.TopologySelectorTerm) string {
+	texts := abbreviate(allowed, func(entry corev1.TopologySelectorTerm) string {
 		var expressions []string
 		for _, e := range entry.MatchLabelExpressions {
-			values := listed(e.Values, func(value string) string { return value })
+			values := abbreviate(e.Values, func(value string) string { return value })
 			expressions = append(expressions, fmt.Sprintf("%s in (%s)", e.Key, strings.Join(values, ",")))
 		}
 		return "{" + strings.Join(expressions, " and ") + "}"
@@ -241,8 +248,9 @@ func describe(allowed []corev1.TopologySelectorTerm) string {
 	return "[" + strings.Join(texts, " ") + "]"
 }
 
-// spread returns which of n terms a claim prefers first. The claims of a StatefulSet get successive
-// terms by their ordinal, and those of one replica get the same. uid is used if name is empty.
+// spread returns the index of the term, out of n, that a claim prefers first. The claims of successive
+// StatefulSet replicas get successive terms, and all claims of one replica get the same term. uid is
+// used if name is empty.
 func spread(name, uid string, n int) int {
 	hash, ordinal := spreadKey(name, uid)
 	// The addition must wrap around at 32 bits, as it does in kubernetes-csi/external-provisioner.
@@ -254,16 +262,16 @@ func spreadKey(name, uid string) (hash, ordinal uint32) {
 	if name == "" {
 		return fnv1(uid), 0
 	}
-	last := strings.LastIndexByte(name, '-')
-	if last < 0 {
+	lastDash := strings.LastIndexByte(name, '-')
+	if lastDash < 0 {
 		return fnv1(name), 0
 	}
-	number, err := strconv.ParseUint(name[last+1:], 10, 32)
+	number, err := strconv.ParseUint(name[lastDash+1:], 10, 32)
 	if err != nil {
 		return fnv1(name), 0
 	}
-	set := name[:last]
-	return fnv1(set[strings.LastIndexByte(set, '-')+1:]), uint32(number)
+	templateAndSet := name[:lastDash]
+	return fnv1(templateAndSet[strings.LastIndexByte(templateAndSet, '-')+1:]), uint32(number)
 }
 
 // fnv1 is 32-bit FNV-1.

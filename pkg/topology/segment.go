@@ -65,7 +65,7 @@ func SegmentOfSelector(selector *metav1.LabelSelector) (Segment, bool) {
 	return SegmentOf(selector.MatchLabels), true
 }
 
-// segmentOfPairs returns the segment with these pairs. It changes list.
+// segmentOfPairs returns the segment with these pairs. It sorts and overwrites list.
 func segmentOfPairs(list []pair) Segment {
 	if len(list) == 0 {
 		return Segment{}
@@ -163,7 +163,8 @@ func (s Segment) Get(key string) (string, bool) {
 	return "", false
 }
 
-// Project returns the segment with only these keys, which must be sorted, or false if one is missing.
+// Project returns the segment reduced to these keys, which must be sorted. It returns false if the
+// segment lacks one of the keys.
 func (s Segment) Project(keys []string) (Segment, bool) {
 	if s.hasKeys(keys) {
 		return s, true
@@ -204,15 +205,16 @@ func (s Segment) hasKeys(keys []string) bool {
 
 // In reports whether s is a subset of other. For example, {region=a} is in {region=a,zone=b}.
 func (s Segment) In(other Segment) bool {
-	others := other.encoded
+	// Both encodings are sorted, so one pass over each is enough.
+	otherRest := other.encoded
 	for rest := s.encoded; rest != ""; {
-		pair := encodedPair(rest)
-		rest = rest[len(pair):]
+		want := encodedPair(rest)
+		rest = rest[len(want):]
 		found := false
-		for others != "" && !found {
-			next := encodedPair(others)
-			others = others[len(next):]
-			found = pair == next
+		for otherRest != "" && !found {
+			next := encodedPair(otherRest)
+			otherRest = otherRest[len(next):]
+			found = want == next
 		}
 		if !found {
 			return false
@@ -223,8 +225,8 @@ func (s Segment) In(other Segment) bool {
 
 // encodedPair returns the encoding of the first pair of a non-empty encoding.
 func encodedPair(encoded string) string {
-	key := strings.IndexByte(encoded, 0) + 1
-	return encoded[:key+strings.IndexByte(encoded[key:], 0)+1]
+	valueStart := strings.IndexByte(encoded, 0) + 1
+	return encoded[:valueStart+strings.IndexByte(encoded[valueStart:], 0)+1]
 }
 
 // Compare orders segments: fewer pairs first, then pair by pair, key before value, byte-wise.

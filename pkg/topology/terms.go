@@ -45,32 +45,32 @@ func newTerms(segments []Segment, topologies []*csi.Topology) *Terms {
 	return &Terms{segments: segments, ring: ring}
 }
 
-// Update returns the terms without those for which remove returns true, and with added. A nil
-// remove removes nothing. The result shares the CSI topologies with t, which does not change.
+// Update returns new Terms that lack the segments for which remove returns true, and that include
+// added. remove may be nil. t does not change, and shares its CSI topologies with the result.
 func (t *Terms) Update(remove func(Segment) bool, added []Segment) *Terms {
 	added = canonical(added)
 	merged := make([]Segment, 0, t.Len()+len(added))
 	topologies := make([]*csi.Topology, 0, t.Len()+len(added))
-	next := 0
-	add := func(s Segment, known *csi.Topology) {
+	nextAdded := 0
+	add := func(s Segment, csiForm *csi.Topology) {
 		merged = append(merged, s)
-		topologies = append(topologies, known)
+		topologies = append(topologies, csiForm)
 	}
 
 	// Merge the two sorted lists. A segment that is both removed and added stays.
 	for i, s := range t.Segments() {
-		for next < len(added) && Compare(added[next], s) < 0 {
-			add(added[next], nil)
-			next++
+		for nextAdded < len(added) && Compare(added[nextAdded], s) < 0 {
+			add(added[nextAdded], nil)
+			nextAdded++
 		}
-		if next < len(added) && added[next] == s {
-			next++
+		if nextAdded < len(added) && added[nextAdded] == s {
+			nextAdded++
 		} else if remove != nil && remove(s) {
 			continue
 		}
 		add(s, t.ring[i])
 	}
-	for _, s := range added[next:] {
+	for _, s := range added[nextAdded:] {
 		add(s, nil)
 	}
 	return newTerms(merged, topologies)
@@ -92,7 +92,7 @@ func (t *Terms) Segments() []Segment {
 	return t.segments
 }
 
-// with returns the terms including s, which is t itself if it already has s.
+// with returns Terms that include s. It returns t itself if t already has s.
 func (t *Terms) with(s Segment) *Terms {
 	if _, ok := slices.BinarySearchFunc(t.Segments(), s, Compare); ok {
 		return t
@@ -111,7 +111,7 @@ func (t *Terms) satisfying(allowed []corev1.TopologySelectorTerm) *Terms {
 // firstIn returns the index of the first term whose pairs are all in s, or -1.
 func (t *Terms) firstIn(s Segment) int {
 	if t.Len() > 0 && t.segments[0].Len() == s.Len() {
-		// No term has fewer pairs than s, so only s itself can be in it.
+		// The terms are sorted by length, so none has fewer pairs than s. Only s itself can match.
 		if i, ok := slices.BinarySearchFunc(t.segments, s, Compare); ok {
 			return i
 		}
@@ -120,8 +120,8 @@ func (t *Terms) firstIn(s Segment) int {
 	return slices.IndexFunc(t.Segments(), func(term Segment) bool { return term.In(s) })
 }
 
-// requirement returns the requirement with all terms as requisite, and as preferred the same terms
-// from index first on. The result must not be changed.
+// requirement returns a requirement in which all terms are requisite. The preferred terms are the same
+// list, rotated to begin at index first. The result must not be changed.
 func (t *Terms) requirement(first int) *csi.TopologyRequirement {
 	n := t.Len()
 	return &csi.TopologyRequirement{
