@@ -57,6 +57,7 @@ type Config struct {
 	Owner *metav1.OwnerReference
 	// FindOwner, if not nil, looks Owner up again, because a pod can outlive its workload.
 	FindOwner func(ctx context.Context) (*metav1.OwnerReference, error)
+
 	// PollInterval is how often each capacity is read again (--capacity-poll-interval).
 	PollInterval time.Duration
 	// Threads is the number of workers (--capacity-threads). If it is zero, nothing is processed.
@@ -66,9 +67,10 @@ type Config struct {
 	// RespectAllowedTopologies publishes nothing for the segments that the allowedTopologies of a
 	// class exclude (--capacity-respect-allowed-topologies).
 	RespectAllowedTopologies bool
-	// TopologyOptional publishes the segment without keys even if there are others. Set it if nodes
-	// without keys can get volumes: with --topology-optional, or if topology is off.
+	// TopologyOptional publishes capacity for nodes without topology keys even if other nodes have
+	// keys. Set it if such nodes can get volumes: with --topology-optional, or if topology is off.
 	TopologyOptional bool
+
 	// RetryStart is the first backoff after a failure (--retry-interval-start).
 	RetryStart time.Duration
 	// RetryMax limits the backoff (--retry-interval-max), and so does PollInterval.
@@ -95,7 +97,7 @@ type Controller struct {
 	// mu guards state and warned.
 	mu    sync.Mutex
 	state *state
-	// warned holds the recent Warnings, under keys of the type warning.
+	// warned holds the Warning events that were recorded recently. Its keys have the type warning.
 	warned *expiring.Expiring
 
 	logUnimplemented sync.Once
@@ -109,13 +111,13 @@ func New(cfg Config) (*Controller, error) {
 			"capacity controller: Driver, Segments, Classes, Objects and a PollInterval above zero are required")
 	}
 
-	objects := cfg.Objects.cfg
+	objectsCfg := cfg.Objects.cfg
 	c := &Controller{
 		cfg:    cfg,
 		client: cfg.Objects.client,
 		state:  newState(cfg.PollInterval),
 		warned: expiring.NewExpiring(),
-		id:     identity{driver: objects.DriverName, managedBy: objects.ManagedBy, namespace: objects.Namespace},
+		id:     identity{driver: objectsCfg.DriverName, managedBy: objectsCfg.ManagedBy, namespace: objectsCfg.Namespace},
 	}
 	c.state.topologyOptional = cfg.TopologyOptional
 	c.state.owner = ownerLookup{last: cfg.Owner, began: time.Now(), succeeded: true}
@@ -126,7 +128,7 @@ func New(cfg Config) (*Controller, error) {
 		Workers:    cfg.Threads,
 		Gate:       cfg.Gate,
 		RetryStart: cfg.RetryStart,
-		// The retries of a failing pair replace its polls, and so must be as frequent.
+		// A failing pair is retried instead of polled, so retries must be as frequent as polls.
 		RetryMax: min(cfg.RetryMax, max(cfg.PollInterval, cfg.RetryStart)),
 	})
 	if err != nil {
@@ -180,7 +182,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	}
 
 	// The objects come last, because they would look obsolete while segments or classes are missing.
-	watching, err := c.cfg.Objects.AddEventHandler(cache.ResourceEventHandlerFuncs{
+	registration, err := c.cfg.Objects.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    c.objectChanged,
 		UpdateFunc: c.objectUpdated,
 		DeleteFunc: c.objectDeleted,
@@ -188,33 +190,33 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if err != nil {
 		return fmt.Errorf("watch capacity objects: %w", err)
 	}
-	if !c.awaitObjects(stop, watching.HasSynced) {
+	if !c.awaitObjects(stop, registration.HasSynced) {
 		return nil
 	}
 
-	var found counts
+	var initial counts
 	c.change(func(s *state) {
-		found = s.counts
-		// An object doesn't say which class it was published for, so assume that it was the current one.
+		initial = s.counts
+		// An object doesn't record its class's UID, so assume that it describes the current class.
 		for key := range s.pairs {
 			s.recordClass(key, c.cfg.Classes.Class(key.Class))
 		}
 	})
 	klog.FromContext(stop).Info("Publishing storage capacity", "driver", c.id.driver, "namespace", c.id.namespace,
-		"desired", found.goal, "present", found.current, "obsolete", found.obsolete)
+		"desired", initial.goal, "present", initial.current, "obsolete", initial.obsolete)
 	c.loop.Run(stop, work, c.process)
 	return nil
 }
 
-// classChanged handles a class that was created (was is nil), updated, or deleted (class is nil).
-func (c *Controller) classChanged(was, class *storagev1.StorageClass) {
+// classChanged handles a class that was created (old is nil), updated, or deleted (class is nil).
+func (c *Controller) classChanged(old, class *storagev1.StorageClass) {
 	switch {
 	case class == nil:
 		c.change(func(s *state) {
-			s.removeClass(was.Name)
-			s.awaitReplacement(was.Name, time.Now())
+			s.removeClass(old.Name)
+			s.awaitReplacement(old.Name, time.Now())
 		})
-	case was != nil && was.ResourceVersion == class.ResourceVersion:
+	case old != nil && old.ResourceVersion == class.ResourceVersion:
 		// A resync changes nothing.
 	case !eligible(class, c.id.driver, c.cfg.ForImmediateBinding):
 		c.change(func(s *state) { s.removeClass(class.Name) })
@@ -229,14 +231,14 @@ func (c *Controller) classChanged(was, class *storagev1.StorageClass) {
 
 func (c *Controller) objectChanged(obj any) {
 	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok {
-		c.change(func(s *state) { s.observe(object, time.Time{}) })
+		c.change(func(s *state) { s.observe(object, time.Time{}) }) // What the watch shows doesn't expire.
 	}
 }
 
 func (c *Controller) objectUpdated(old, obj any) {
-	before, hadBefore := old.(*storagev1.CSIStorageCapacity)
-	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok && hadBefore {
-		c.change(func(s *state) { s.observeUpdate(before, object) })
+	previous, hasPrevious := old.(*storagev1.CSIStorageCapacity)
+	if object, ok := obj.(*storagev1.CSIStorageCapacity); ok && hasPrevious {
+		c.change(func(s *state) { s.observeUpdate(previous, object) })
 	}
 }
 

@@ -24,26 +24,28 @@ const (
 	// warnAfter is how long a failure to publish capacity must last before the StorageClass gets a
 	// Warning event, if the error is of a kind that is usually temporary.
 	warnAfter = 30 * time.Second
-	// warnAgainAfter renews the Warning while the failures last, since events expire after an hour.
+	// warnAgainAfter is how often the Warning is renewed, because events expire after an hour.
 	warnAgainAfter = 30 * time.Minute
 )
 
 // warning is the key by which repeated Warnings are suppressed. It includes the failed step and the
-// error code, because otherwise the event would keep blaming a cause that has been fixed.
+// error code, so that a new cause gets its own event once the earlier cause has been fixed.
 type warning struct {
 	class types.UID
 	step  string
 	code  string
 }
 
-// warn records one Warning on a class whose capacity can't be published. The scheduler tells a pod
-// only that no node has enough storage, and without a selected node the claim gets no event of ours.
+// warn records a Warning on a class whose capacity can't be published, unless it did so recently. The
+// scheduler tells a pod only that no node has enough storage, and the pod's claim gets no event from
+// the sidecar until a node is selected.
 //
 // Only the log names the segment, so that the instances of all nodes share one event.
 func (c *Controller) warn(class *storagev1.StorageClass, step string, err error) {
 	if c.cfg.Recorder == nil || class == nil {
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := warning{
@@ -62,7 +64,7 @@ func (c *Controller) warn(class *storagev1.StorageClass, step string, err error)
 		c.id.driver, step, err)
 }
 
-// warnIfLasting warns once the pair of class and segment has been failing for warnAfter.
+// warnIfLasting records a failure for the key, and warns if its failures have lasted for warnAfter.
 func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, step string, err error) {
 	var lasted time.Duration
 	c.change(func(s *state) { lasted = s.fail(key, time.Now()) })
@@ -75,8 +77,8 @@ func (c *Controller) warnIfLasting(key Key, class *storagev1.StorageClass, step 
 // is published until then, so all classes get a Warning if the API server refuses the list.
 func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.InformerSynced) bool {
 	for {
-		patience, cancel := context.WithTimeout(stop, warnAfter)
-		isSynced := cache.WaitForCacheSync(patience.Done(), hasSynced)
+		waitCtx, cancel := context.WithTimeout(stop, warnAfter)
+		isSynced := cache.WaitForCacheSync(waitCtx.Done(), hasSynced)
 		cancel()
 		if isSynced || stop.Err() != nil {
 			return isSynced
@@ -92,8 +94,8 @@ func (c *Controller) awaitObjects(stop context.Context, hasSynced cache.Informer
 	}
 }
 
-// callFailed reports an error of GetCapacity. It returns nil if a retry can wait for the next poll.
-func (c *Controller) callFailed(ctx context.Context, key Key, class *storagev1.StorageClass, err error) error {
+// reportCallFailure reports a GetCapacity error. It returns nil if a retry can wait for the next poll.
+func (c *Controller) reportCallFailure(ctx context.Context, key Key, class *storagev1.StorageClass, err error) error {
 	if outcome.Code(err) == codes.Unimplemented {
 		c.logUnimplemented.Do(func() {
 			klog.FromContext(ctx).Info("The driver does not implement GetCapacity: no capacity is published, existing objects are kept, and the call is retried at each poll",
@@ -106,15 +108,16 @@ func (c *Controller) callFailed(ctx context.Context, key Key, class *storagev1.S
 	return fmt.Errorf("capacity of class %q in segment %q: %w", key.Class, key.Segment, err)
 }
 
-// deleteIfOfEarlierClass deletes the object of a pair if it was published for an earlier class of the
-// same name. It follows any failed call, because a class with a wrong server looks like an outage, and
-// the figures of the old server would stay forever.
-func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, failed *storagev1.StorageClass) error {
-	v := c.view(key)
-	// The UID is empty if another instance has published the object, which says nothing about its class.
-	isOfEarlierClass := v.classUID != "" && v.classUID != failed.UID
-	if v.object != nil && isOfEarlierClass {
-		return c.delete(ctx, v.object)
+// deleteIfOfEarlierClass deletes the object for a class and segment, if the object was published for
+// an earlier class of the same name. It is called after any failure of GetCapacity, even one that
+// looks like an outage. The new class may name a wrong storage server, and the capacity of the old
+// server would then stay published forever.
+func (c *Controller) deleteIfOfEarlierClass(ctx context.Context, key Key, class *storagev1.StorageClass) error {
+	pair := c.view(key)
+	// The UID is empty if another instance has published the object. Its class is then unknown.
+	isOfEarlierClass := pair.classUID != "" && pair.classUID != class.UID
+	if pair.object != nil && isOfEarlierClass {
+		return c.delete(ctx, pair.object)
 	}
 	return nil
 }

@@ -45,11 +45,12 @@ const ResourceName = "csistoragecapacities.storage.k8s.io"
 func NewObjects(cfg ObjectsConfig) (*Objects, error) {
 	selector := labels.Set{wellknown.LabelDriverName: cfg.DriverName, wellknown.LabelManagedBy: cfg.ManagedBy}.String()
 	client := cfg.Client.StorageV1().CSIStorageCapacities(cfg.Namespace)
-	cache, err := cluster.NewCache(cluster.CacheConfig{
+	objectCache, err := cluster.NewCache(cluster.CacheConfig{
 		Name:    ResourceName,
 		Client:  cfg.Client,
 		Example: &storagev1.CSIStorageCapacity{},
-		// For a consistent list of one node's objects, etcd would send those of all nodes.
+		// A node's instance lists from the API server's watch cache. For a consistent list, etcd would
+		// have to send the objects of all nodes.
 		FromWatchCache: cfg.ManagedBy != ManagedBy(""),
 		List: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			options.LabelSelector = selector
@@ -60,7 +61,7 @@ func NewObjects(cfg ObjectsConfig) (*Objects, error) {
 			return client.Watch(ctx, options)
 		},
 	})
-	return &Objects{Cache: cache, cfg: cfg, client: client}, err
+	return &Objects{Cache: objectCache, cfg: cfg, client: client}, err
 }
 
 const (
@@ -81,8 +82,10 @@ func ManagedBy(node string) string {
 	if len(whole) <= maxLabelBytes {
 		return whole
 	}
-	if rest := maxLabelBytes - len(node) - hashBytes - len("--"); rest > 0 {
-		return base[:min(rest, len(base))] + "-" + hash(base) + "-" + node
+
+	// Shorten the base if that leaves room for the node's name, and otherwise hash the name.
+	if roomForBase := maxLabelBytes - len(node) - hashBytes - len("--"); roomForBase > 0 {
+		return base[:min(roomForBase, len(base))] + "-" + hash(base) + "-" + node
 	}
 	return base + "-" + hash(whole)
 }
@@ -91,7 +94,8 @@ func ManagedBy(node string) string {
 func managedByNode(label string) bool {
 	const base = wellknown.ManagedByBase
 	shortBase, _, shortened := strings.Cut(label, "-"+hash(base)+"-")
-	return strings.HasPrefix(label, base+"-") || shortened && shortBase != "" && strings.HasPrefix(base, shortBase)
+	return strings.HasPrefix(label, base+"-") ||
+		shortened && shortBase != "" && strings.HasPrefix(base, shortBase)
 }
 
 // hash is 32-bit FNV-1a in eight hex digits.

@@ -30,32 +30,33 @@ type ownerLookup struct {
 // ownerFor returns the owner that an object should have, or nil to leave its owners alone. The object
 // is nil if it has yet to be created.
 //
-// After `kubectl delete --cascade=orphan`, the pod outlives its owner, and the garbage collector would
-// delete every object that we give to that owner. So the owner is looked up again before it is set.
+// After `kubectl delete --cascade=orphan`, the sidecar's pod outlives its workload. The garbage
+// collector would delete every object that names that workload, so the owner is looked up again first.
 func (c *Controller) ownerFor(ctx context.Context, object *storagev1.CSIStorageCapacity) *metav1.OwnerReference {
 	var known ownerLookup
-	var isDue bool
+	var mustLookUp bool
 	c.change(func(s *state) {
 		needsOwner := object == nil || !owned(object, s.owner.last)
-		isDue = needsOwner && c.cfg.FindOwner != nil && time.Since(s.owner.began) >= ownerInterval
-		if isDue {
+		mustLookUp = needsOwner && c.cfg.FindOwner != nil && time.Since(s.owner.began) >= ownerInterval
+		if mustLookUp { // Record the start now, so that other workers don't begin a lookup too.
 			s.owner = ownerLookup{last: s.owner.last, began: time.Now()}
 		}
 		known = s.owner
 	})
-	if isDue {
+	if mustLookUp {
 		known = c.lookUpOwner(ctx, known)
 		c.change(func(s *state) { s.owner = known })
 	}
 
-	// A new object gets the last owner in any case. Without one, it would outlast an uninstallation.
+	// While the owner is unconfirmed, an existing object keeps its owners. A new object gets the last
+	// known owner anyway, because an object without an owner would outlast an uninstallation.
 	if known.succeeded || object == nil {
 		return known.last
 	}
 	return nil
 }
 
-// lookUpOwner completes a lookup that has begun.
+// lookUpOwner calls FindOwner and returns the completed lookup, or the unchanged one after an error.
 func (c *Controller) lookUpOwner(ctx context.Context, lookup ownerLookup) ownerLookup {
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()

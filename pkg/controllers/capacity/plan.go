@@ -51,11 +51,12 @@ func keyOf(object *storagev1.CSIStorageCapacity) Key {
 	return Key{Class: object.StorageClassName, Segment: segment}
 }
 
-// eligible reports whether objects are published for a class. It must belong to the driver, and may
-// bind immediately only if immediate is set. An unset binding mode counts as WaitForFirstConsumer.
-func eligible(class *storagev1.StorageClass, driver string, immediate bool) bool {
+// eligible reports whether objects are published for a class. The class must belong to the driver. It
+// must also wait for the first consumer, unless includeImmediate is set. An unset binding mode counts
+// as WaitForFirstConsumer.
+func eligible(class *storagev1.StorageClass, driver string, includeImmediate bool) bool {
 	mode := class.VolumeBindingMode
-	return class.Provisioner == driver && (immediate || mode == nil || *mode != storagev1.VolumeBindingImmediate)
+	return class.Provisioner == driver && (includeImmediate || mode == nil || *mode != storagev1.VolumeBindingImmediate)
 }
 
 // allowed reports whether a class with these allowedTopologies may have volumes in the segment. It
@@ -64,6 +65,7 @@ func allowed(terms []corev1.TopologySelectorTerm, segment topology.Segment) bool
 	if len(terms) == 0 {
 		return true
 	}
+	// At least one term must have no expression that contradicts the segment.
 	return slices.ContainsFunc(terms, func(term corev1.TopologySelectorTerm) bool {
 		return !slices.ContainsFunc(term.MatchLabelExpressions, func(e corev1.TopologySelectorLabelRequirement) bool {
 			value, has := segment.Get(e.Key)
@@ -81,7 +83,7 @@ type identity struct {
 	owner *metav1.OwnerReference
 }
 
-// view is a copy of one pair for a worker.
+// view is a worker's copy of the state of one pair of StorageClass and segment.
 type view struct {
 	key     Key
 	desired bool
@@ -113,32 +115,33 @@ func amountOf(answer *csi.GetCapacityResponse) (amount, error) {
 		return amount{}, fmt.Errorf("the driver reports a negative maximum volume size: %d", maxSize.GetValue())
 	}
 
-	a := amount{available: resource.NewQuantity(available, resource.BinarySI)}
+	reported := amount{available: resource.NewQuantity(available, resource.BinarySI)}
 	if maxSize != nil {
-		a.maxSize = resource.NewQuantity(maxSize.GetValue(), resource.BinarySI)
+		reported.maxSize = resource.NewQuantity(maxSize.GetValue(), resource.BinarySI)
 	}
-	return a, nil
+	return reported, nil
 }
 
 // plan returns the object to create or update for a desired pair, or nil if it is up to date.
-func plan(v view, id identity, a amount) *storagev1.CSIStorageCapacity {
-	if v.object == nil {
-		return newObject(v.key, id, a)
+func plan(pair view, id identity, reported amount) *storagev1.CSIStorageCapacity {
+	if pair.object == nil {
+		return newObject(pair.key, id, reported)
 	}
-	if equal(v.object.Capacity, a.available) && equal(v.object.MaximumVolumeSize, a.maxSize) && owned(v.object, id.owner) {
+	if equal(pair.object.Capacity, reported.available) && equal(pair.object.MaximumVolumeSize, reported.maxSize) &&
+		owned(pair.object, id.owner) {
 		return nil
 	}
 
-	object := v.object.DeepCopy()
-	object.Capacity = a.available
-	object.MaximumVolumeSize = a.maxSize
+	object := pair.object.DeepCopy()
+	object.Capacity = reported.available
+	object.MaximumVolumeSize = reported.maxSize
 	if !owned(object, id.owner) {
 		object.OwnerReferences = withOwner(object.OwnerReferences, *id.owner)
 	}
 	return object
 }
 
-func newObject(key Key, id identity, a amount) *storagev1.CSIStorageCapacity {
+func newObject(key Key, id identity, reported amount) *storagev1.CSIStorageCapacity {
 	object := &storagev1.CSIStorageCapacity{
 		ObjectMeta: metav1.ObjectMeta{
 			GenerateName: "csisc-",
@@ -148,8 +151,8 @@ func newObject(key Key, id identity, a amount) *storagev1.CSIStorageCapacity {
 		// Selector never returns nil, which would match no node.
 		NodeTopology:      key.Segment.Selector(),
 		StorageClassName:  key.Class,
-		Capacity:          a.available,
-		MaximumVolumeSize: a.maxSize,
+		Capacity:          reported.available,
+		MaximumVolumeSize: reported.maxSize,
 	}
 	if id.owner != nil {
 		object.OwnerReferences = []metav1.OwnerReference{*id.owner}

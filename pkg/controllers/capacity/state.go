@@ -17,12 +17,12 @@ import (
 // It is much longer than the lag of a watch, so an object that doesn't appear in time was deleted.
 const ownWriteTTL = 3 * time.Minute
 
-// ticksPerInterval is the number of moments in a poll interval at which pairs become due. Waking an
-// idle process costs more CPU than a call of GetCapacity, so the polls of one tick share a wake-up.
+// ticksPerInterval divides the poll interval into ticks. Polls are rounded down to a tick so that they
+// share a wake-up, because waking an idle process costs more CPU than a GetCapacity call.
 const ticksPerInterval = 60
 
 // replacementGrace is how long the objects of a deleted class stay. The parameters of a class are
-// immutable, so tools change them by deleting and recreating it, which should leave no gap.
+// immutable, so tools delete and recreate a class to change them. Its objects should survive that.
 const replacementGrace = 250 * time.Millisecond
 
 // state is the controller's memory of which CSIStorageCapacity objects should exist and which do.
@@ -36,7 +36,8 @@ type state struct {
 	owner            ownerLookup
 	// firstTick is when the first pair was polled. Ticks count from it, so they differ between nodes.
 	firstTick time.Time
-	segments  map[topology.Segment]struct{}
+
+	segments map[topology.Segment]struct{}
 	// classes maps the names of eligible classes to their allowedTopologies. Nil allows all segments.
 	classes map[string][]corev1.TopologySelectorTerm
 	// pairs has every pair that is desired or has an object.
@@ -62,22 +63,24 @@ type pair struct {
 	desired bool
 	// objects normally has one element. Any further ones are duplicates.
 	objects []object
-	// classUID identifies the StorageClass that the objects describe. After a class is recreated, it
-	// differs from that class's UID until the driver has reported the new capacity.
+	// classUID identifies the StorageClass that the objects describe. If the class is recreated, this
+	// stays the old UID until the driver has reported the capacity for the new class.
 	classUID types.UID
-	// deleted has the objects that have been deleted since the work on the pair last began, so that
-	// the late response to a write doesn't bring one back.
+	// deleted has the objects that were deleted since a worker last began on the pair. It keeps a late
+	// response to a write from bringing a deleted object back into the state.
 	deleted []types.UID
+
 	// keepUntil is when the objects may be deleted if the pair isn't desired.
 	keepUntil time.Time
 	// failingSince is when the work on the pair began to fail, or zero if it last succeeded.
 	failingSince time.Time
-	// next is when the pair is due.
-	next time.Time
-	// refresh reports that an event has made the pair due since the work on it last began.
-	refresh bool
-	// polled reports that the first poll has been scheduled, at a random time.
-	polled bool
+	// dueAt is when the pair is due. It is zero if the pair is due at once.
+	dueAt time.Time
+	// refreshQueued reports that an event has made the pair due since the work on it last began.
+	refreshQueued bool
+	// firstPollScheduled reports that the first poll has been scheduled, at a random time.
+	firstPollScheduled bool
+
 	// counts is the pair's part of state.counts.
 	counts counts
 }
@@ -85,7 +88,8 @@ type pair struct {
 // object is the newest known version of a CSIStorageCapacity object. It is read-only.
 type object struct {
 	*storagev1.CSIStorageCapacity
-	// expires is zero once the watch has shown this version. See ownWriteTTL.
+	// expires is when the object is forgotten, unless the watch confirms this version. It is zero once
+	// the watch has done so. See ownWriteTTL.
 	expires time.Time
 }
 
@@ -102,7 +106,7 @@ func newState(interval time.Duration) *state {
 // changeSegments adds and removes segments, and updates which pairs are desired.
 func (s *state) changeSegments(added, removed []topology.Segment) {
 	var keyless topology.Segment
-	publishedKeyless := s.publishes(keyless)
+	wasKeylessPublished := s.publishes(keyless)
 	for _, segment := range removed {
 		delete(s.segments, segment)
 	}
@@ -111,7 +115,8 @@ func (s *state) changeSegments(added, removed []topology.Segment) {
 	}
 
 	affected := slices.Concat(removed, added)
-	if s.publishes(keyless) != publishedKeyless {
+	// Whether the segment without keys gets objects depends on the other segments.
+	if s.publishes(keyless) != wasKeylessPublished {
 		affected = append(affected, keyless)
 	}
 	for _, segment := range affected {
@@ -166,42 +171,42 @@ func (s *state) recordClass(key Key, class *storagev1.StorageClass) {
 // setDesired sets whether a pair should have an object, and makes it due.
 func (s *state) setDesired(key Key, desired bool) {
 	if p := s.pairs[key]; p != nil || desired {
-		p = s.pair(key)
+		p = s.ensurePair(key)
 		p.desired = desired
-		s.changed(p, true)
+		s.pairChanged(p, true)
 	}
 }
 
-// pair returns the pair, and adds it if it is new.
-func (s *state) pair(key Key) *pair {
+// ensurePair returns the pair, and adds it if it is new.
+func (s *state) ensurePair(key Key) *pair {
 	if s.pairs[key] == nil {
 		s.pairs[key] = &pair{key: key}
 	}
 	return s.pairs[key]
 }
 
-// changed updates the counts after a pair has changed, and queues the pair if due is set. It
-// removes a pair that is not desired and has no objects.
-func (s *state) changed(p *pair, due bool) {
-	var now counts
+// pairChanged updates the counts after a pair has changed, and makes the pair due if makeDue is set.
+// It removes a pair that is not desired and has no objects.
+func (s *state) pairChanged(p *pair, makeDue bool) {
+	var updated counts
 	if p.desired {
-		now.goal = 1
+		updated.goal = 1
 		if p.current() != nil {
-			now.current = 1
+			updated.current = 1
 		}
 	}
-	now.obsolete = len(p.objects) - now.current
-	s.counts.goal += now.goal - p.counts.goal
-	s.counts.current += now.current - p.counts.current
-	s.counts.obsolete += now.obsolete - p.counts.obsolete
-	p.counts = now
+	updated.obsolete = len(p.objects) - updated.current
+	s.counts.goal += updated.goal - p.counts.goal
+	s.counts.current += updated.current - p.counts.current
+	s.counts.obsolete += updated.obsolete - p.counts.obsolete
+	p.counts = updated
 
 	switch {
 	case !p.desired && len(p.objects) == 0:
 		delete(s.pairs, p.key)
-	case due:
-		p.next = time.Time{}
-		p.refresh = true
+	case makeDue:
+		p.dueAt = time.Time{}
+		p.refreshQueued = true
 		s.due = append(s.due, p.key)
 	}
 }
@@ -255,6 +260,8 @@ func (s *state) observe(observed *storagev1.CSIStorageCapacity, expires time.Tim
 	if p := s.byUID[observed.UID]; p != nil {
 		known := p.objects[p.indexOf(observed.UID)]
 		order, err := resourceversion.CompareResourceVersion(observed.ResourceVersion, known.ResourceVersion)
+		// Ignore an older version. Also ignore the response to a write whose version is already known,
+		// because storing it would make a confirmed object expire.
 		if err == nil && (order < 0 || order == 0 && !expires.IsZero()) {
 			return
 		}
@@ -269,16 +276,16 @@ func (s *state) observeWrite(written *storagev1.CSIStorageCapacity, now time.Tim
 	}
 }
 
-// observeUpdate stores an object that has replaced before in the informer's cache. A watch shows
-// only growing resource versions, so any other version comes from a new list. It overrides what is
-// known, because after a restore of etcd the higher versions no longer exist.
-func (s *state) observeUpdate(before, observed *storagev1.CSIStorageCapacity) {
+// observeUpdate stores an object that has replaced previous in the informer's cache.
+func (s *state) observeUpdate(previous, observed *storagev1.CSIStorageCapacity) {
 	if order, err := resourceversion.CompareResourceVersion(
-		observed.ResourceVersion, before.ResourceVersion,
+		observed.ResourceVersion, previous.ResourceVersion,
 	); err == nil && order > 0 {
 		s.observe(observed, time.Time{})
 		return
 	}
+	// A watch delivers only growing resource versions, so this version comes from a new list. It
+	// overrides the known version, because higher versions no longer exist after a restore of etcd.
 	s.replace(observed, time.Time{})
 }
 
@@ -291,16 +298,16 @@ func (s *state) replace(observed *storagev1.CSIStorageCapacity, expires time.Tim
 			p.objects[p.indexOf(observed.UID)] = object{observed, expires}
 			// Foreground deletion begins with an update, after which the object counts as missing.
 			lost := hadObject && p.current() == nil
-			s.changed(p, lost || len(p.surplus()) > 0)
+			s.pairChanged(p, lost || len(p.surplus()) > 0)
 			return
 		}
-		s.forget(observed.UID)
+		s.forget(observed.UID) // The object now belongs to another pair.
 	}
 
-	p := s.pair(key)
+	p := s.ensurePair(key)
 	p.objects = append(p.objects, object{observed, expires})
 	s.byUID[observed.UID] = p
-	s.changed(p, len(p.surplus()) > 0)
+	s.pairChanged(p, len(p.surplus()) > 0)
 }
 
 // forget removes an object that was deleted or is no longer ours. A pair that thereby loses its
@@ -317,10 +324,10 @@ func (s *state) forget(uid types.UID) {
 	p.objects = slices.Delete(p.objects, at, at+1)
 	p.deleted = append(p.deleted, uid)
 	delete(s.byUID, uid)
-	s.changed(p, lost)
+	s.pairChanged(p, lost)
 }
 
-// view returns a copy of the pair, after forgetting the writes that the watch never confirmed.
+// view returns a copy of the pair. It first removes objects that the watch didn't confirm in time.
 func (s *state) view(key Key, now time.Time) view {
 	p := s.pairs[key]
 	if p == nil {
@@ -344,10 +351,10 @@ func (s *state) begin(key Key, now time.Time) (wait time.Duration, needed bool) 
 	if wait := p.keepUntil.Sub(now); wait > 0 && !p.desired {
 		return wait, true
 	}
-	if wait := p.next.Sub(now); wait > 0 {
+	if wait := p.dueAt.Sub(now); wait > 0 {
 		return wait, true
 	}
-	p.refresh = false
+	p.refreshQueued = false
 	p.deleted = nil
 	return 0, true
 }
@@ -364,32 +371,34 @@ func (s *state) fail(key Key, now time.Time) time.Duration {
 	return now.Sub(p.failingSince)
 }
 
-// end schedules the next poll of a pair whose work has succeeded. The first poll comes after a
-// random part of the interval, to spread out the pairs that were published together at startup.
+// end schedules the next poll of a pair whose work has succeeded.
 func (s *state) end(key Key, begun time.Time) {
 	p := s.pairs[key]
 	if p == nil {
 		return
 	}
 	p.failingSince = time.Time{}
-	if p.refresh { // An event during the work has already made the pair due again.
+	if p.refreshQueued { // An event during the work has already made the pair due again.
 		return
 	}
 
-	p.next = begun.Add(s.interval)
-	if !p.polled {
-		p.polled = true
-		p.next = begun.Add(jitter.Between(s.interval/10, s.interval-1))
+	p.dueAt = begun.Add(s.interval)
+	if !p.firstPollScheduled {
+		// A random delay spreads out the pairs that were published together at startup.
+		p.firstPollScheduled = true
+		p.dueAt = begun.Add(jitter.Between(s.interval/10, s.interval-1))
 	}
+
+	// Round down to a tick; see ticksPerInterval.
 	if s.firstTick.IsZero() {
 		s.firstTick = begun
 	}
-	p.next = s.firstTick.Add(p.next.Sub(s.firstTick).Truncate(s.interval / ticksPerInterval))
+	p.dueAt = s.firstTick.Add(p.dueAt.Sub(s.firstTick).Truncate(s.interval / ticksPerInterval))
 }
 
 // refreshReachable makes the pairs due whose capacity a volume of the class may use. These are the
-// pairs of all classes in the segments that the volume's affinity selects. If it selects none, they
-// are all the pairs of the volume's class.
+// pairs of all classes in the segments that the volume's affinity selects. If the affinity selects no
+// known segment, all pairs of the volume's class become due instead.
 func (s *state) refreshReachable(class string, affinity *corev1.VolumeNodeAffinity) {
 	found := false
 	if affinity != nil && affinity.Required != nil {
@@ -430,10 +439,10 @@ func (s *state) refreshClass(class string) {
 	}
 }
 
-// refresh makes a desired pair due, unless it is still queued. In an outage, every failed CreateVolume
-// call would otherwise sort and queue all the pairs of its class again.
+// refresh makes a desired pair due, unless the pair is already queued. Without that exception, every
+// failed CreateVolume call during an outage would sort and queue all pairs of its class again.
 func (s *state) refresh(key Key) {
-	if p := s.pairs[key]; p != nil && p.desired && !p.refresh {
-		s.changed(p, true)
+	if p := s.pairs[key]; p != nil && p.desired && !p.refreshQueued {
+		s.pairChanged(p, true)
 	}
 }

@@ -38,8 +38,8 @@ type SweeperConfig struct {
 // --node-deployment, each instance manages only the objects of its own node, and their owner is
 // normally the DaemonSet, so nothing else would delete them. Only one Sweeper may run for all nodes.
 type Sweeper struct {
-	cfg  SweeperConfig
-	gone nodesweep.Sweeper
+	cfg         SweeperConfig
+	nodeSweeper nodesweep.Sweeper
 }
 
 // NewSweeper checks cfg and returns a sweeper that is not running.
@@ -50,7 +50,7 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 	if cfg.Interval <= 0 {
 		cfg.Interval = defaultSweepInterval
 	}
-	return &Sweeper{cfg: cfg, gone: nodesweep.Sweeper{
+	return &Sweeper{cfg: cfg, nodeSweeper: nodesweep.Sweeper{
 		Kind:      "capacity objects",
 		Component: "capacity sweep",
 		Interval:  cfg.Interval,
@@ -62,22 +62,23 @@ func NewSweeper(cfg SweeperConfig) (*Sweeper, error) {
 // Run sweeps until stop ends. A deletion that has begun may continue until work ends. Run may be
 // called again after it has returned, and then starts from the beginning.
 func (s *Sweeper) Run(stop, work context.Context) error {
-	s.gone.Run(stop, work, s.sweep)
+	s.nodeSweeper.Run(stop, work, s.sweep)
 	return nil
 }
 
 // sweep deletes the objects of nodes that stay missing. If a list fails, it deletes nothing.
 func (s *Sweeper) sweep(stop, work context.Context) error {
-	objects, err := s.objects(stop)
+	objects, err := s.listObjects(stop)
 	if err != nil {
 		return fmt.Errorf("list capacity objects: %w", err)
 	}
 	client := s.cfg.Client.StorageV1().CSIStorageCapacities(s.cfg.Namespace)
-	return s.gone.Sweep(stop, work, ofNodes(client, objects))
+	return s.nodeSweeper.Sweep(stop, work, nodeObjects(client, objects))
 }
 
-// ofNodes returns the objects of per-node instances, without those of central ones or other managers.
-func ofNodes(client storageclient.CSIStorageCapacityInterface, all []storagev1.CSIStorageCapacity) []nodesweep.Object {
+// nodeObjects returns the objects that per-node instances manage. The managed-by label of such an
+// object identifies its node.
+func nodeObjects(client storageclient.CSIStorageCapacityInterface, all []storagev1.CSIStorageCapacity) []nodesweep.Object {
 	var found []nodesweep.Object
 	for i := range all {
 		if label := all[i].Labels[wellknown.LabelManagedBy]; managedByNode(label) {
@@ -91,11 +92,11 @@ func ofNodes(client storageclient.CSIStorageCapacityInterface, all []storagev1.C
 	return found
 }
 
-// objects returns the objects of all instances of the driver.
-func (s *Sweeper) objects(ctx context.Context) ([]storagev1.CSIStorageCapacity, error) {
+// listObjects returns the objects of all instances of the driver.
+func (s *Sweeper) listObjects(ctx context.Context) ([]storagev1.CSIStorageCapacity, error) {
 	options := metav1.ListOptions{
 		LabelSelector:   labels.Set{wellknown.LabelDriverName: s.cfg.DriverName}.String(),
-		ResourceVersion: "0",
+		ResourceVersion: "0", // The API server may answer from its watch cache.
 	}
 	list, err := s.cfg.Client.StorageV1().CSIStorageCapacities(s.cfg.Namespace).List(ctx, options)
 	if err != nil {

@@ -57,7 +57,7 @@ func TestOrphaned(t *testing.T) {
 			t.Parallel()
 			object := published("fast", zone("a"), 1)
 			object.Labels[wellknown.LabelManagedBy] = tc.managedBy
-			found := ofNodes(nil, []storagev1.CSIStorageCapacity{*object})
+			found := nodeObjects(nil, []storagev1.CSIStorageCapacity{*object})
 			if got := len(found) == 1 && !nodes[found[0].Node]; got != tc.want {
 				t.Errorf("orphaned: %v, want %v", got, tc.want)
 			}
@@ -254,7 +254,7 @@ func namesOf(t *testing.T, client *fake.Clientset) []string {
 	var names []string
 	for _, driver := range []string{testDriver, "other"} {
 		sweeper.cfg.DriverName = driver
-		objects, err := sweeper.objects(t.Context())
+		objects, err := sweeper.listObjects(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -25,10 +25,11 @@ const writeGrace = time.Second
 // topology segment, if a poll or a retry is due or an event has asked for a refresh.
 func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	begun := time.Now()
-	if next, due := c.begin(key, begun); !due {
-		return next
+	if result, isDue := c.begin(key, begun); !isDue {
+		return result
 	}
 
+	// A shutdown cancels calls to the driver at once, but gives writes time to finish.
 	driverCtx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 	writeCtx, cancel := loop.UntilStop(ctx, writeGrace)
@@ -40,15 +41,15 @@ func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 		return loop.Requeue()
 	}
 
-	c.loop.Forget(key)
+	c.loop.Forget(key) // Reset the backoff.
 	c.change(func(s *state) { s.end(key, begun) })
-	next, _ := c.begin(key, time.Now())
-	return next
+	result, _ := c.begin(key, time.Now()) // Find out when the pair is due again.
+	return result
 }
 
-// begin reports whether the pair must be refreshed now. If not, next tells the queue when to bring
+// begin reports whether the pair must be refreshed now. If not, result tells the queue when to bring
 // the key back: after the rest of its wait, or never if there is nothing to publish or delete.
-func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) {
+func (c *Controller) begin(key Key, now time.Time) (result loop.Result, isDue bool) {
 	var wait time.Duration
 	var needed bool
 	c.change(func(s *state) { wait, needed = s.begin(key, now) })
@@ -61,12 +62,12 @@ func (c *Controller) begin(key Key, now time.Time) (next loop.Result, due bool) 
 // sync deletes the duplicate and obsolete objects of a pair, and updates the one that stays.
 // driverCtx is for calls to the driver, and writeCtx is for writes to the API server.
 func (c *Controller) sync(driverCtx, writeCtx context.Context, key Key) error {
-	v := c.view(key)
+	pair := c.view(key)
 	var errs []error
-	for _, object := range v.surplus {
+	for _, object := range pair.surplus {
 		errs = append(errs, c.delete(writeCtx, object))
 	}
-	if v.desired {
+	if pair.desired {
 		errs = append(errs, c.publish(driverCtx, writeCtx, key))
 	}
 	return errors.Join(errs...)
@@ -78,7 +79,7 @@ func (c *Controller) view(key Key) view {
 	return v
 }
 
-// publish gets a pair's capacity from the driver and, unless driverCtx has ended by then, writes it.
+// publish gets a pair's capacity from the driver and writes it, unless driverCtx has ended by then.
 func (c *Controller) publish(driverCtx, writeCtx context.Context, key Key) error {
 	class := c.cfg.Classes.Class(key.Class)
 	if class == nil || !eligible(class, c.id.driver, c.cfg.ForImmediateBinding) {
@@ -92,28 +93,30 @@ func (c *Controller) publish(driverCtx, writeCtx context.Context, key Key) error
 		AccessibleTopology: key.Segment.CSI(),
 	})
 	var reported amount
-	if isRefusal(err) {
+	if isRefusal(err) { // The driver has rejected the call, so warn without waiting for more failures.
 		c.warn(class, "GetCapacity", err)
 	} else if err == nil {
 		reported, err = amountOf(answer)
 	}
+
 	if driverCtx.Err() != nil { // A call that a shutdown has canceled says nothing about the class.
 		return context.Cause(driverCtx)
 	}
 	if err != nil {
-		return errors.Join(c.callFailed(driverCtx, key, class, err), c.deleteIfOfEarlierClass(writeCtx, key, class))
+		return errors.Join(c.reportCallFailure(driverCtx, key, class, err), c.deleteIfOfEarlierClass(writeCtx, key, class))
 	}
 
 	// The pair may have changed during the call.
-	v := c.view(key)
-	if !v.desired {
+	pair := c.view(key)
+	if !pair.desired {
 		return nil
 	}
 	id := c.id
-	id.owner = c.ownerFor(driverCtx, v.object)
-	err = c.write(writeCtx, v, plan(v, id, reported))
+	id.owner = c.ownerFor(driverCtx, pair.object)
+	err = c.write(writeCtx, pair, plan(pair, id, reported))
 	c.change(func(s *state) { s.recordClass(key, class) }) // Even a write that has failed may have taken effect.
-	// Without a response from the API server, the Warning would arrive only after the outage.
+
+	// Warn only if the API server has answered. During an outage, the event would arrive too late.
 	if response, isAnswered := errors.AsType[*apierrors.StatusError](err); isAnswered {
 		c.warnIfLasting(key, class, "write", response)
 	}
@@ -121,23 +124,24 @@ func (c *Controller) publish(driverCtx, writeCtx context.Context, key Key) error
 }
 
 // write creates or updates the object that plan has returned, which is nil if nothing has changed.
-func (c *Controller) write(ctx context.Context, v view, object *storagev1.CSIStorageCapacity) error {
+func (c *Controller) write(ctx context.Context, pair view, object *storagev1.CSIStorageCapacity) error {
 	logger := klog.FromContext(ctx)
 	if object == nil {
 		return nil
 	}
 
-	if v.object == nil {
+	if pair.object == nil {
 		created, err := c.client.Create(ctx, object, metav1.CreateOptions{})
 		if err != nil {
-			return fmt.Errorf("create the capacity object of class %q in segment %q: %w", v.key.Class, v.key.Segment, err)
+			return fmt.Errorf("create the capacity object of class %q in segment %q: %w",
+				pair.key.Class, pair.key.Segment, err)
 		}
 		c.change(func(s *state) { s.observeWrite(created, time.Now()) })
 		logger.V(2).Info("Created capacity object", "CSIStorageCapacity", klog.KObj(created), "capacity", created.Capacity)
 		return nil
 	}
 
-	if owner := metav1.GetControllerOfNoCopy(object); !owned(v.object, owner) && len(v.object.OwnerReferences) > 0 {
+	if owner := metav1.GetControllerOfNoCopy(object); !owned(pair.object, owner) && len(pair.object.OwnerReferences) > 0 {
 		c.logOtherOwner.Do(func() {
 			logger.Info("Replacing the controlling owner of the capacity objects",
 				"CSIStorageCapacity", klog.KObj(object), "owner", owner.Kind+"/"+owner.Name)

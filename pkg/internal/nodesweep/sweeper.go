@@ -23,7 +23,8 @@ const minMisses = 2
 type Object struct {
 	// Node is what Sweeper.NodeLabel returns for the object's node.
 	Node string
-	// Key identifies the counter of misses. Objects with the same key are deleted in the same sweep.
+	// Key identifies the counter of the sweeps that have found the node missing. Objects with the same
+	// key are deleted in the same sweep.
 	Key    string
 	Delete func(context.Context) error
 }
@@ -46,15 +47,15 @@ type Sweeper struct {
 	misses map[string]int
 }
 
-// Run calls sweep, which lists the objects and passes them to Sweep, until stop ends. It does not
-// count the misses of an earlier Run, since the nodes may have been back meanwhile.
+// Run calls sweep periodically until stop ends. sweep must list the objects and pass them to Sweep.
+// Run discards the misses of an earlier Run, because the nodes may have been back in between.
 func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.Context) error) {
 	s.Reset()
-	failed := "Cannot delete the " + s.Kind + " of nodes that no longer exist, trying again"
+	failureMessage := "Cannot delete the " + s.Kind + " of nodes that no longer exist, trying again"
 	wait.UntilWithContext(stop, func(context.Context) {
 		err := loop.Guard(work, s.Component, func() error { return sweep(stop, work) })
 		if err != nil && stop.Err() == nil {
-			klog.FromContext(work).Error(err, failed, "after", s.Interval)
+			klog.FromContext(work).Error(err, failureMessage, "after", s.Interval)
 		}
 	}, s.Interval)
 }
@@ -62,8 +63,9 @@ func (s *Sweeper) Run(stop, work context.Context, sweep func(stop, work context.
 // Reset forgets all misses.
 func (s *Sweeper) Reset() { s.misses = nil }
 
-// Sweep deletes the objects whose node minMisses sweeps in a row have missed, and none if the nodes
-// cannot be listed. After stop has ended, a deletion in progress may continue until work ends.
+// Sweep deletes the objects whose node has been missing in minMisses sweeps in a row. It deletes
+// nothing if the nodes can't be listed. After stop ends, a deletion in progress may continue until
+// work ends.
 func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
 	exists, err := s.listNodes(stop)
 	if err != nil {
@@ -78,7 +80,7 @@ func (s *Sweeper) Sweep(stop, work context.Context, objects []Object) error {
 		}
 		misses[object.Key] = s.misses[object.Key] + 1
 		if misses[object.Key] >= minMisses && stop.Err() == nil {
-			// A panic is recovered for each object, or it would end every sweep at the same place.
+			// Recover from panics per object, so that one object can't end every sweep early.
 			failures.Add(loop.Guard(work, s.Component, func() error { return object.Delete(work) }))
 		}
 	}
@@ -93,7 +95,7 @@ func (s *Sweeper) listNodes(ctx context.Context) (map[string]bool, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A fault is more likely than a cluster without nodes, and all objects would be deleted.
+	// An empty list would delete all objects, and a fault is more likely than a cluster without nodes.
 	if len(nodes.Items) == 0 {
 		return nil, errors.New("the list is empty")
 	}
