@@ -38,9 +38,10 @@ type Claims interface {
 
 var _ Claims = (*cluster.Informers)(nil)
 
-// Outstanding knows the volumes that this process has requested and that may exist without a PV.
+// Outstanding knows the volumes that this process has requested from the driver, and that may exist
+// although they have no PV yet.
 type Outstanding interface {
-	// ForSource reports whether one of them has the source with this key (source.ClaimKey).
+	// ForSource reports whether such a volume has the source with this key (source.ClaimKey).
 	ForSource(key string) bool
 }
 
@@ -52,8 +53,8 @@ type Config struct {
 	Client kubernetes.Interface
 	// Driver is the name of the CSI driver. The sources of other drivers are left alone.
 	Driver string
-	// PV returns a cached PersistentVolume, or nil, in which case it is read with Client. If the
-	// function itself is nil, all sources count as those of this driver.
+	// PV returns a cached PersistentVolume. If it returns nil, the PV is read with Client. If the
+	// field itself is nil, all sources are taken to belong to this driver.
 	PV func(name string) *corev1.PersistentVolume
 	// Outstanding, if not nil, protects the sources of clones whose claim is gone, for at most
 	// RetryMax after the source was deleted.
@@ -112,19 +113,23 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
-// changed queues a claim that waits for the removal of its finalizer. If a pending clone is now bound,
-// being deleted or gone, it also queues the clone's source, provided that the source waits too.
+// changed handles an event of a claim, which may be a source, a clone or both. before is nil for a new
+// claim, and after is nil for a claim that is gone.
 func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
-	if after != nil && protected(after) {
+	if after != nil && awaitsRelease(after) {
 		c.enqueue(types.NamespacedName{Namespace: after.Namespace, Name: after.Name})
 	}
 
-	if before == nil || !source.Pending(before) || after != nil && source.Pending(after) && after.DeletionTimestamp == nil {
+	// The source of a clone needs another look only if the clone was pending, and is now bound, being
+	// deleted or gone.
+	if before == nil || !source.Pending(before) ||
+		after != nil && source.Pending(after) && after.DeletionTimestamp == nil {
 		return
 	}
+	// true accepts a source in another namespace. At worst, that source is checked needlessly.
 	if ref, err := source.Of(before, true); err == nil && ref.Kind == source.Claim {
 		name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-		if origin := c.cfg.Claims.Claim(name.Namespace, name.Name); origin != nil && protected(origin) {
+		if sourceClaim := c.cfg.Claims.Claim(name.Namespace, name.Name); sourceClaim != nil && awaitsRelease(sourceClaim) {
 			c.enqueue(name)
 		}
 	}
@@ -139,14 +144,15 @@ func (c *Controller) enqueue(name types.NamespacedName) {
 func (c *Controller) process(ctx context.Context, name types.NamespacedName) loop.Result {
 	logger := klog.FromContext(ctx)
 	claim := c.cfg.Claims.Claim(name.Namespace, name.Name)
-	if claim == nil || !protected(claim) || c.ofOtherDriver(c.cachedPV(claim)) {
+	if claim == nil || !awaitsRelease(claim) || c.ofOtherDriver(c.cachedPV(claim)) {
 		return loop.Done()
 	}
 
-	held, next := c.isHeld(logger, claim)
+	held, result := c.isHeld(logger, claim)
 	if held {
-		return next
+		return result
 	}
+
 	switch pv, err := c.currentPV(ctx, claim); {
 	case err != nil:
 		logger.Error(err, "Cannot determine the driver of the source, keeping its finalizer", "PVC", klog.KObj(claim))
@@ -156,8 +162,8 @@ func (c *Controller) process(ctx context.Context, name types.NamespacedName) loo
 	}
 
 	_, err := cluster.UpdateClaim(ctx, c.cfg.Client, name, claim.UID, func(live *corev1.PersistentVolumeClaim) bool {
-		// A clone may have begun during the read.
-		if held, next = c.isHeld(logger, claim); held || !protected(live) {
+		// A clone may have begun while the claim was read, so check again. This also updates result.
+		if held, result = c.isHeld(logger, claim); held || !awaitsRelease(live) {
 			return false
 		}
 		logger.V(2).Info("Removing the finalizer of the source", "PVC", klog.KObj(claim))
@@ -168,7 +174,7 @@ func (c *Controller) process(ctx context.Context, name types.NamespacedName) loo
 		logger.Error(err, "Cannot remove the finalizer of the source, trying again", "PVC", klog.KObj(claim))
 		return loop.Requeue()
 	}
-	return next
+	return result
 }
 
 // isHeld reports whether the source must keep its finalizer, and when to look again.
@@ -210,14 +216,14 @@ func (c *Controller) currentPV(
 	return (&lookup.Reader{Client: c.cfg.Client}).PV(ctx, claim.Spec.VolumeName)
 }
 
-// ofOtherDriver reports whether pv, which may be nil, belongs to another CSI driver. All drivers
-// use the same finalizer, but only that driver's sidecar knows which copies are in progress. Any
-// driver may release a claim that has no CSI volume.
+// ofOtherDriver reports whether pv, which may be nil, belongs to another CSI driver. All drivers use
+// the same finalizer, but only the sidecar of the volume's driver knows which copies are in progress.
+// If a claim has no CSI volume, any driver may remove the finalizer.
 func (c *Controller) ofOtherDriver(pv *corev1.PersistentVolume) bool {
 	return pv != nil && pv.Spec.CSI != nil && pv.Spec.CSI.Driver != c.cfg.Driver
 }
 
-// protected reports whether a claim is being deleted and has the finalizer.
-func protected(claim *corev1.PersistentVolumeClaim) bool {
+// awaitsRelease reports whether a claim is being deleted and still has the finalizer of a clone source.
+func awaitsRelease(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.DeletionTimestamp != nil && slices.Contains(claim.Finalizers, wellknown.FinalizerCloneSource)
 }

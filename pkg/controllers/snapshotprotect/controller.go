@@ -40,7 +40,7 @@ var _ Claims = (*cluster.Informers)(nil)
 
 // Outstanding knows the volumes that this process has requested and that may exist without a PV.
 type Outstanding interface {
-	// ForSource reports whether one of them has the source with this key (source.SnapshotKey).
+	// ForSource reports whether such a volume has the source with this key (source.SnapshotKey).
 	ForSource(key string) bool
 }
 
@@ -59,17 +59,18 @@ type Config struct {
 	// Grants returns ReferenceGrants. It is nil if the feature gate CrossNamespaceVolumeDataSource
 	// is off, so that claims use only snapshots of their own namespace.
 	Grants source.Grants
-	// Outstanding, if not nil, lets restores whose claim is gone hold their snapshots.
+	// Outstanding, if not nil, keeps the finalizer during a restore whose claim is gone.
 	//
 	// Deprecated: leave it nil; see OrphanLimit.
 	Outstanding Outstanding
-	// OrphanLimit is how long such restores hold a snapshot after its deletion
+	// OrphanLimit is how long such a restore keeps the finalizer after the snapshot's deletion
 	// (--retry-interval-max). Zero means no limit.
 	//
-	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot.
-	// The snapshot controller deletes the data in spite of the finalizer, so the hold only delays
-	// the deletion of the namespace.
+	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot. The
+	// snapshot controller deletes the data in spite of the finalizer, so the hold only delays the
+	// deletion of the namespace.
 	OrphanLimit time.Duration
+
 	// Interval is the pause between two sweeps (--snapshot-orphan-sweep-interval). Required.
 	Interval time.Duration
 	// Spread is the longest random delay before the first sweep, and may be zero. It keeps the many
@@ -121,7 +122,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 		}); err != nil && stop.Err() == nil {
 			logger.Error(err, "Some snapshots could not be swept, the next sweep tries again", "after", c.cfg.Interval)
 		}
-	}, c.cfg.Interval, jitterFactor, true)
+	}, c.cfg.Interval, jitterFactor, true) // true starts each pause when the sweep has ended.
 	return nil
 }
 
@@ -145,7 +146,7 @@ func (c *Controller) waitForAPI(ctx context.Context) bool {
 }
 
 // waitForPermission returns true once listing snapshots is not forbidden, and false if ctx ends first.
-// The ClusterRoles of older releases lack the permission, and a starting API server refuses everything.
+// The ClusterRoles of older releases lack the permission, and a starting API server forbids any list.
 func (c *Controller) waitForPermission(ctx context.Context) bool {
 	logged := false
 	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {

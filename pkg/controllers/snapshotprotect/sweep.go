@@ -29,16 +29,18 @@ type candidate struct {
 // key is the source.Key of the claims that are restored from the snapshot.
 func (c candidate) key() string { return source.SnapshotKey(c.name.Namespace, c.name.Name) }
 
-// sweep removes the finalizer from all snapshots that no claim needs, and skips those about which
-// something can't be read. It lists the snapshots before the claims. A claim exists before its
-// snapshot gets the finalizer, so it can't be missing from the later list.
+// sweep removes the finalizer from all snapshots that no claim needs. If a read fails, the snapshots
+// that depend on that read keep their finalizer.
+//
+// The snapshots are listed before the claims. A claim exists before its snapshot gets the finalizer,
+// so the later list can't miss a claim that needs one of the listed snapshots.
 func (c *Controller) sweep(stop, work context.Context) error {
 	var failures loop.Failures
 	candidates, err := c.candidates(stop)
 	failures.Add(err)
 
-	// The claims of each namespace are listed once. The entry stays nil if that fails.
-	usages := map[string]usage{}
+	// The claims of each namespace are listed once. If the list fails, the entry stays nil.
+	usageByNamespace := map[string]usage{}
 	for _, candidate := range candidates {
 		if stop.Err() != nil {
 			return context.Cause(stop)
@@ -47,15 +49,15 @@ func (c *Controller) sweep(stop, work context.Context) error {
 		if c.cfg.Grants != nil { // Claims in other namespaces may use the snapshot.
 			namespace = metav1.NamespaceAll
 		}
-		if _, listed := usages[namespace]; !listed {
-			usages[namespace] = nil
+		if _, listed := usageByNamespace[namespace]; !listed {
+			usageByNamespace[namespace] = nil
 			failures.Add(loop.Guard(stop, component, func() (err error) {
-				usages[namespace], err = c.usedIn(stop, namespace)
+				usageByNamespace[namespace], err = c.usedIn(stop, namespace)
 				return err
 			}))
 		}
 
-		if used := usages[namespace]; used != nil {
+		if used := usageByNamespace[namespace]; used != nil {
 			if err := loop.Guard(work, component, func() error { return c.release(work, candidate, used) }); err != nil {
 				failures.Add(fmt.Errorf("snapshot %q: %w", candidate.name, err))
 			}
@@ -76,7 +78,8 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 			uid:       snapshot.UID,
 			deletedAt: snapshot.DeletionTimestamp,
 		}
-		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse { // release reports the error.
+		// After an error, the snapshot stays a candidate, so that release checks again and reports it.
+		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse {
 			found = append(found, candidate)
 		}
 	})
@@ -97,6 +100,8 @@ func (c *Controller) knownInUse(ctx context.Context, candidate candidate) (inUse
 	return inUse, err
 }
 
+// users returns the rules that decide whether a snapshot is still in use. A restore whose claim is
+// deleted (an orphan) counts only if one of the deprecated fields of Config is set.
 func (c *Controller) users() protection.Users {
 	users := protection.Users{Claims: c.cfg.Claims.ClaimsBySource, Grants: c.cfg.Grants, OrphanLimit: c.cfg.OrphanLimit}
 	users.IgnoreOrphans = c.cfg.Outstanding == nil && c.cfg.OrphanLimit == 0
@@ -106,8 +111,8 @@ func (c *Controller) users() protection.Users {
 	return users
 }
 
-// usage has the keys of the data sources that claims need or may need. The value is nil if the need
-// is certain, and otherwise is the error that kept it from being determined.
+// usage has the keys of the data sources that claims need or may need. The value is nil if a claim
+// certainly needs the source. If the check has failed, the value is the error.
 type usage map[string]error
 
 // usedIn asks the API server which sources the claims of a namespace use, because another instance
@@ -128,11 +133,12 @@ func (c *Controller) usedIn(ctx context.Context, namespace string) (usage, error
 // add records the source of a claim, if the claim needs it.
 func (u usage) add(claim *corev1.PersistentVolumeClaim, grants source.Grants) {
 	key := source.Key(claim)
-	user, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
+	needingClaim, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
 	switch _, known := u[key]; {
 	case key == "", claim.DeletionTimestamp != nil:
-		// A claim that is being deleted holds its source at most for a time, which knownInUse decides.
-	case user != nil:
+		// The claim has no PVC or snapshot as its source, or is being deleted. A claim that is being
+		// deleted holds its source at most for a time, which knownInUse decides.
+	case needingClaim != nil:
 		u[key] = nil
 	case err != nil && !known:
 		u[key] = err
@@ -149,15 +155,15 @@ func (c *Controller) release(ctx context.Context, candidate candidate, used usag
 	}
 
 	var contentErr error
-	isOwn := func(live *snapv1.VolumeSnapshot) (own bool, _ error) {
+	belongsToDriver := func(live *snapv1.VolumeSnapshot) (own bool, _ error) {
 		own, contentErr = protection.OwnsContent(ctx, c.cfg.Snapshots, c.cfg.Driver, protection.ContentName(live))
 		return own, contentErr
 	}
-	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, isOwn)
+	_, err := c.users().ReleaseSnapshot(ctx, c.cfg.Snapshots, candidate.name, candidate.uid, belongsToDriver)
 	switch {
 	case apierrors.IsConflict(err):
 		return nil // The next sweep tries again.
-	case apierrors.IsForbidden(err) && contentErr == nil:
+	case apierrors.IsForbidden(err) && contentErr == nil: // It wasn't the read of the content that was forbidden.
 		return fmt.Errorf("%w; grant the verb update on volumesnapshots.snapshot.storage.k8s.io", err)
 	}
 	return err

@@ -26,7 +26,8 @@ import (
 type Hold struct {
 	// Claim is a claim that waits for a volume from the source. It holds the source without a time limit.
 	Claim *corev1.PersistentVolumeClaim
-	// Orphan reports that the driver may still read the source, for a volume that no claim waits for.
+	// Orphan reports that the driver may still be reading the source for an orphan, which is a volume
+	// that no claim waits for anymore.
 	Orphan bool
 	// Until is when the hold of an orphan ends. It is zero if no end is set.
 	Until time.Time
@@ -46,15 +47,15 @@ type Users struct {
 	Operations func(key string) bool
 	// OrphanLimit is how long orphans hold a source after its deletion timestamp. Zero means no limit.
 	OrphanLimit time.Duration
-	// IgnoreOrphans lets only claims that aren't being deleted hold a source. It is meant for
-	// snapshots. The snapshot controller deletes their data whatever finalizers they have, so the
+	// IgnoreOrphans means that only claims that aren't being deleted hold a source. It is meant for
+	// snapshots. The snapshot controller deletes a snapshot's data whatever finalizers it has, so the
 	// hold of an orphan would only delay the deletion of the namespace.
 	IgnoreOrphans bool
 }
 
-// Hold returns what holds a source. deleted is the source's deletion timestamp, and may be nil.
+// Hold returns what holds a source. deletedAt is the source's deletion timestamp, and may be nil.
 // Hold sends no request. After an error, the finalizer must stay.
-func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
+func (u Users) Hold(key string, deletedAt *metav1.Time) (Hold, error) {
 	var living, terminating []*corev1.PersistentVolumeClaim
 	for _, claim := range u.Claims(key) {
 		if claim.DeletionTimestamp == nil {
@@ -67,9 +68,10 @@ func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
 		return Hold{Claim: claim}, err
 	}
 
+	// No living claim needs the source. An orphan may still hold it, until OrphanLimit is over.
 	orphan := Hold{Orphan: true}
-	if deleted != nil && u.OrphanLimit > 0 {
-		orphan.Until = deleted.Add(u.OrphanLimit)
+	if deletedAt != nil && u.OrphanLimit > 0 {
+		orphan.Until = deletedAt.Add(u.OrphanLimit)
 		if !time.Now().Before(orphan.Until) {
 			return Hold{}, nil
 		}
@@ -84,25 +86,27 @@ func (u Users) Hold(key string, deleted *metav1.Time) (Hold, error) {
 	return orphan, nil
 }
 
-// ReleaseSnapshot removes the finalizer from a snapshot, or returns what holds it. It leaves a
-// snapshot alone if that is gone, has another UID ("" means any), or if isOwn returns false for it.
+// ReleaseSnapshot removes the finalizer from a snapshot, or returns what holds the snapshot. It does
+// nothing if the snapshot is gone, if its UID is not uid, or if isOwn returns false. An empty uid
+// matches any snapshot.
 func (u Users) ReleaseSnapshot(
 	ctx context.Context, client snapclientset.Interface, name types.NamespacedName, uid types.UID,
 	isOwn func(*snapv1.VolumeSnapshot) (bool, error),
 ) (Hold, error) {
 	var hold Hold
-	var undecided error
+	var checkErr error
 	_, err := cluster.UpdateSnapshot(ctx, client, name, uid, func(live *snapv1.VolumeSnapshot) bool {
 		if !slices.Contains(live.Finalizers, wellknown.FinalizerSnapshotSource) {
 			return false
 		}
 		if own, err := isOwn(live); !own {
-			undecided = err
+			checkErr = err
 			return false
 		}
+
 		// This check comes after all reads, because a restore may have begun during them.
-		hold, undecided = u.Hold(source.SnapshotKey(name.Namespace, name.Name), live.DeletionTimestamp)
-		if undecided != nil || hold.Held() {
+		hold, checkErr = u.Hold(source.SnapshotKey(name.Namespace, name.Name), live.DeletionTimestamp)
+		if checkErr != nil || hold.Held() {
 			return false
 		}
 
@@ -113,7 +117,7 @@ func (u Users) ReleaseSnapshot(
 	if err != nil && !errors.Is(err, cluster.ErrGone) {
 		return hold, err
 	}
-	return hold, undecided
+	return hold, checkErr
 }
 
 // ContentName returns the name of the snapshot's VolumeSnapshotContent, or "" if there is none yet.
