@@ -12,12 +12,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
 )
 
-// refusalMemory is how long a node remembers, after its last wait for a claim, that it gave the
-// claim back because it couldn't create the volume. Forget must not erase that memory, because it
-// is also called while another node has the claim, and that node may give it back too.
+// refusalMemory is how long a node remembers that it gave a claim back because it couldn't create the
+// volume. The time counts from the node's last wait for the claim. Forget must not erase a refusal,
+// because Forget is also called while another node has the claim, and that node may give it back too.
 const refusalMemory = time.Hour
 
-// repeatWarningAfter renews the warning that a claim does not fit. Events last an hour by default.
+// repeatWarningAfter is how often to warn that a claim does not fit. Events last an hour by default.
 const repeatWarningAfter = 20 * time.Minute
 
 // ContentionConfig describes a Contention.
@@ -39,15 +39,16 @@ type Contention struct {
 
 	// mu guards the three maps.
 	mu       sync.Mutex
-	claims   map[types.UID]attempt
+	attempts map[types.UID]attempt
 	refusals map[types.UID]refusal
+	// searches has what this node knows about the data source of each claim.
 	searches map[types.UID]search
-	// takenBySource says, for each claim with a data source that has had a selected node, whether
-	// the last such node was the one that has the source.
+	// takenBySource maps the UID of a claim with a data source to a bool, once the claim has had a
+	// selected node. The value is true if the last selected node was the node that has the source.
 	takenBySource *cache.Expiring
 }
 
-// refusal records that this node gave a claim back.
+// refusal records that this node gave a claim back, by removing itself as the selected node.
 type refusal struct {
 	count int
 	// margin is how much longer than all other nodes this one waits.
@@ -60,7 +61,8 @@ type refusal struct {
 // attempt is the next try to become the owner of a claim.
 type attempt struct {
 	tries int
-	due   time.Time
+	// startAt is when this node may try.
+	startAt time.Time
 	// warnAt is the earliest time of the next warning that the claim does not fit.
 	warnAt time.Time
 }
@@ -75,7 +77,7 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 	}
 	return &Contention{
 		cfg:           cfg,
-		claims:        map[types.UID]attempt{},
+		attempts:      map[types.UID]attempt{},
 		refusals:      map[types.UID]refusal{},
 		searches:      map[types.UID]search{},
 		takenBySource: cache.NewExpiring(),
@@ -88,22 +90,22 @@ func NewContention(cfg ContentionConfig) (*Contention, error) {
 func (c *Contention) Wait(uid types.UID, now time.Time, order Order) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	next, ok := c.claims[uid]
-	if !ok {
-		switch r, refused := c.refusals[uid]; {
+	next, isTracked := c.attempts[uid]
+	if !isTracked {
+		switch lastRefusal, refused := c.refusals[uid]; {
 		case refused:
-			next.due = now.Add(c.lastWait(r, now))
-			r.expires = next.due.Add(refusalMemory)
-			c.refusals[uid] = r
-		case order.Of > 0:
-			next.due = now.Add(order.firstWait(c.cfg.Base, c.cfg.Max))
+			next.startAt = now.Add(c.waitAfterRefusal(lastRefusal, now))
+			lastRefusal.expires = next.startAt.Add(refusalMemory)
+			c.refusals[uid] = lastRefusal
+		case order.Of > 0: // The order of the nodes is known.
+			next.startAt = now.Add(order.firstWait(c.cfg.Base, c.cfg.Max))
 		default:
-			next = c.attempt(0, now)
+			next = c.newAttempt(0, now)
 		}
 		next.warnAt = c.endOfFirstRound(uid, now)
-		c.claims[uid] = next
+		c.attempts[uid] = next
 	}
-	return max(0, next.due.Sub(now))
+	return max(0, next.startAt.Sub(now))
 }
 
 // endOfFirstRound returns when every node will have had its turn, if this one begins to contend now.
@@ -120,18 +122,19 @@ func (c *Contention) endOfFirstRound(uid types.UID, now time.Time) time.Time {
 func (c *Contention) takeWarning(uid types.UID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	current := c.claims[uid]
+	current := c.attempts[uid]
 	if current.tries == 0 || now.Before(current.warnAt) {
 		return false
 	}
 	current.warnAt = now.Add(repeatWarningAfter)
-	c.claims[uid] = current
+	c.attempts[uid] = current
 	return true
 }
 
-// lastWait returns a first wait that is longer than that of any node that hasn't given the claim
-// back. If all nodes have, its random part gives each of them a turn.
-func (c *Contention) lastWait(r refusal, now time.Time) time.Duration {
+// waitAfterRefusal returns the first wait of a node that gave the claim back. The wait is longer than
+// that of any node that didn't. It has a random part, so that all nodes get a turn if all gave the
+// claim back.
+func (c *Contention) waitAfterRefusal(r refusal, now time.Time) time.Duration {
 	afterOthers := min(c.cfg.Base, c.cfg.Max) + r.margin
 	return max(afterOthers, r.notBefore.Sub(now)) + time.Duration(c.cfg.Random()*float64(afterOthers/2))
 }
@@ -142,16 +145,17 @@ func (c *Contention) gaveBack(uid types.UID, now time.Time, start, limit time.Du
 	defer c.mu.Unlock()
 	count := c.refusals[uid].count
 	maps.DeleteFunc(c.refusals, func(_ types.UID, r refusal) bool { return now.After(r.expires) })
-	notBefore := now.Add(delay(start, limit, count, 0))
+
+	notBefore := now.Add(delay(start, limit, count, 0)) // The backoff has no random part.
 	c.refusals[uid] = refusal{count: count + 1, margin: start, notBefore: notBefore, expires: notBefore.Add(refusalMemory)}
-	delete(c.claims, uid)
+	delete(c.attempts, uid)
 }
 
 // Has reports whether this node contends for the claim.
 func (c *Contention) Has(uid types.UID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, ok := c.claims[uid]
+	_, ok := c.attempts[uid]
 	return ok
 }
 
@@ -160,25 +164,25 @@ func (c *Contention) Backoff(uid types.UID, now time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	tries := 0
-	if last, ok := c.claims[uid]; ok {
+	if last, ok := c.attempts[uid]; ok {
 		tries = last.tries + 1
 	}
-	next := c.attempt(tries, now)
-	next.warnAt = c.claims[uid].warnAt
-	c.claims[uid] = next
-	return max(0, next.due.Sub(now))
+	next := c.newAttempt(tries, now)
+	next.warnAt = c.attempts[uid].warnAt
+	c.attempts[uid] = next
+	return max(0, next.startAt.Sub(now))
 }
 
 // Forget ends the wait for a claim that has an owner or is gone.
 func (c *Contention) Forget(uid types.UID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.claims, uid)
+	delete(c.attempts, uid)
 	delete(c.searches, uid)
 }
 
-func (c *Contention) attempt(tries int, now time.Time) attempt {
-	return attempt{tries: tries, due: now.Add(delay(c.cfg.Base, c.cfg.Max, tries, c.cfg.Random()))}
+func (c *Contention) newAttempt(tries int, now time.Time) attempt {
+	return attempt{tries: tries, startAt: now.Add(delay(c.cfg.Base, c.cfg.Max, tries, c.cfg.Random()))}
 }
 
 // delay returns base, doubled for each try and capped at limit, minus the fraction random of base.

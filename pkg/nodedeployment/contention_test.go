@@ -80,8 +80,8 @@ func TestContention(t *testing.T) {
 	for _, uid := range []types.UID{"a", "b", "c"} {
 		contention.Forget(uid)
 	}
-	if len(contention.claims) != 0 {
-		t.Errorf("%d claims are left, want none", len(contention.claims))
+	if len(contention.attempts) != 0 {
+		t.Errorf("%d claims are left, want none", len(contention.attempts))
 	}
 }
 

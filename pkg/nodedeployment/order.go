@@ -21,19 +21,20 @@ type Order struct {
 // nodes agree without communicating, and adding or removing a node moves the others by at most one
 // rank. The hash must not change between releases, because two releases compete during an upgrade.
 func OrderOf(uid types.UID, node string, nodes []string) Order {
-	own := weight(uid, node)
+	ownWeight := weight(uid, node)
 	order := Order{Of: len(nodes)}
-	known := false
+	isListed := false
 	for _, other := range nodes {
 		if other == node {
-			known = true
+			isListed = true
 			continue
 		}
-		if w := weight(uid, other); w > own || (w == own && other < node) {
+		// Nodes with a higher weight go first, and the name breaks a tie.
+		if w := weight(uid, other); w > ownWeight || (w == ownWeight && other < node) {
 			order.Place++
 		}
 	}
-	if !known {
+	if !isListed {
 		return Order{}
 	}
 	return order
@@ -48,18 +49,18 @@ func weight(uid types.UID, node string) uint64 {
 	return d.Sum64()
 }
 
-// headStart is how long the first node has a claim to itself. That is enough to take it, even in a
-// burst, and it is all that the claim loses if that node is full or down.
+// headStart is how long only the first node tries to take a claim. That is enough time even in a burst
+// of claims. If the first node is full or down, the claim is delayed by no more than this.
 const headStart = time.Second
 
-// firstWait returns the wait before the first try. It is zero for the first node. The others follow
-// one after the other between the head start and base, or limit if that is less, and find a
-// selected node unless those before them failed.
+// firstWait returns the wait before this node's first try. The first node doesn't wait. After its head
+// start, the other nodes follow at even intervals until base, or until limit if that is less. By its
+// turn, a node normally finds that an earlier node has taken the claim.
 func (o Order) firstWait(base, limit time.Duration) time.Duration {
 	if o.Place == 0 {
 		return 0
 	}
-	round := min(base, limit)
-	second := min(headStart, round/2)
-	return second + time.Duration(float64(round-second)*float64(o.Place-1)/float64(max(1, o.Of-1)))
+	roundLength := min(base, limit)
+	secondWait := min(headStart, roundLength/2)
+	return secondWait + time.Duration(float64(roundLength-secondWait)*float64(o.Place-1)/float64(max(1, o.Of-1)))
 }

@@ -87,7 +87,7 @@ func (o *Ownership) Decide(
 	if !o.Contends(class) {
 		return Ignored, nil
 	}
-	if err := o.reachable(ctx, claim, class); err != nil {
+	if err := o.checkAllowedTopologies(ctx, claim, class); err != nil {
 		return Ignored, err
 	}
 	return Contend, nil
@@ -102,41 +102,41 @@ func (o *Ownership) Contends(class *storagev1.StorageClass) bool {
 	return class.VolumeBindingMode != nil && *class.VolumeBindingMode == storagev1.VolumeBindingImmediate
 }
 
-// reachable returns an error if allowedTopologies of the class exclude this node.
-func (o *Ownership) reachable(
+// checkAllowedTopologies returns an error if allowedTopologies of the class exclude this node.
+func (o *Ownership) checkAllowedTopologies(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) error {
-	r := o.Reader
-	if len(class.AllowedTopologies) == 0 || r.Topologies == nil {
+	reader := o.Reader
+	if len(class.AllowedTopologies) == 0 || reader.Topologies == nil {
 		return nil
 	}
-	translated, err := r.Settings.TranslateClass(class, r.Translator)
+	translated, err := reader.Settings.TranslateClass(class, reader.Translator)
 	if err != nil {
 		return nil //nolint:nilerr // The node that takes the claim reports the error.
 	}
-	_, err = r.Topologies.Require(ctx,
-		r.Settings.TopologyRequest(claim, translated, provisioning.Placement{Node: r.Node}))
+	_, err = reader.Topologies.Require(ctx,
+		reader.Settings.TopologyRequest(claim, translated, provisioning.Placement{Node: reader.Node}))
 	return err
 }
 
-// Own reports whether this node serves the claim, and contends for a claim that has no node. other
-// is true if the claim is left to other nodes, and next tells the workqueue when to retry. When
-// this node becomes the owner, the update of the claim queues it again.
+// Own reports whether this node is the claim's selected node. If the claim has none, Own may try to
+// select this node. It still returns false then, and the update of the claim queues the claim again.
+// other is true if the claim is left to other nodes. next tells the workqueue when to retry.
 func (o *Ownership) Own(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) (own, other bool, next loop.Result) {
-	decision, unreachable := o.Decide(ctx, claim, class)
+	decision, topologyErr := o.Decide(ctx, claim, class)
 	switch decision {
 	case Owned:
 		o.Taken(claim)
 		return true, false, loop.Done()
 	case Ignored:
-		if errors.Is(unreachable, topology.ErrLabelsUnread) {
-			klog.FromContext(ctx).Error(unreachable, "Cannot check the allowed topologies of the class, trying again")
+		if errors.Is(topologyErr, topology.ErrLabelsUnread) {
+			klog.FromContext(ctx).Error(topologyErr, "Cannot check the allowed topologies of the class, trying again")
 			return false, false, loop.Requeue()
 		}
-		if unreachable != nil {
-			klog.FromContext(ctx).V(4).Info("The allowed topologies of the class exclude this node", "err", unreachable)
+		if topologyErr != nil {
+			klog.FromContext(ctx).V(4).Info("The allowed topologies of the class exclude this node", "err", topologyErr)
 		}
 		if claim.Annotations[wellknown.AnnSelectedNode] != "" {
 			o.Taken(claim)
@@ -146,14 +146,14 @@ func (o *Ownership) Own(
 	case Contend: // This is handled below.
 	}
 
-	if wait := o.wait(ctx, claim, class); wait > 0 {
+	if wait := o.remainingWait(ctx, claim, class); wait > 0 {
 		return false, false, loop.RequeueAfter(wait)
 	}
 	return false, false, o.contend(ctx, claim, class)
 }
 
 // GaveBack records that this node cannot create the volume of the claim. Call it before the selected
-// node is removed. From then on, this node contends only after all that haven't given the claim back.
+// node is removed. From then on, this node lets all nodes go first that haven't given the claim back.
 func (o *Ownership) GaveBack(claim types.UID) {
 	o.Contention.gaveBack(claim, time.Now(), o.RetryStart, max(o.RetryStart, o.RetryMax))
 }
@@ -161,24 +161,25 @@ func (o *Ownership) GaveBack(claim types.UID) {
 // Forget ends the wait for a claim that has an owner or is gone.
 func (o *Ownership) Forget(claim types.UID) { o.Contention.Forget(claim) }
 
-// wait returns how long to wait before this node may try to become the owner of the claim.
-func (o *Ownership) wait(
+// remainingWait returns how long to wait before this node may try to become the owner of the claim.
+func (o *Ownership) remainingWait(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) time.Duration {
 	uid := claim.UID
 	if o.Contention.Has(uid) {
-		return o.Contention.Wait(uid, time.Now(), Order{})
+		return o.Contention.Wait(uid, time.Now(), Order{}) // The order matters only for a new claim.
 	}
 	order, ready := o.order(uid, class)
 	if !ready {
 		return peersPoll
 	}
 
+	// The node of the claim's data source goes first, which can change this node's wait and rank.
 	if hasSource(claim) {
-		reading, cancel := loop.UntilStop(ctx, 0)
+		readCtx, cancel := loop.UntilStop(ctx, 0)
 		defer cancel()
 		var wait time.Duration
-		if wait, order = o.sourceTurn(reading, claim, order); wait > 0 {
+		if wait, order = o.sourceTurn(readCtx, claim, order); wait > 0 {
 			return wait
 		}
 	}
@@ -200,11 +201,12 @@ func (o *Ownership) order(claim types.UID, class *storagev1.StorageClass) (_ Ord
 // warnOfShortage records an event about why the claim does not fit on this node, once all other
 // nodes have had their turn to take it.
 func (o *Ownership) warnOfShortage(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, shortage error) {
-	due := o.Contention.takeWarning(claim.UID, time.Now())
-	if !due {
+	isTimeToWarn := o.Contention.takeWarning(claim.UID, time.Now())
+	if !isTimeToWarn {
 		return
 	}
-	// Without an order, every node of a large cluster would warn, so none does.
+	// Only the first few nodes warn. If the order is unknown, no node warns, because the alternative
+	// is a warning from every node of a large cluster.
 	if order, _ := o.order(claim.UID, class); order.Of > 0 && order.Place < reportingNodes {
 		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf(
 			"no node has taken the PVC, and it does not fit on node %q: %w. Add capacity, or request a smaller volume",
@@ -217,10 +219,10 @@ func (o *Ownership) contend(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) loop.Result {
 	logger := klog.FromContext(ctx)
-	asking, cancel := loop.UntilStop(ctx, 0)
+	driverCtx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
-	shortage := o.checkCapacity(asking, claim, class)
-	if asking.Err() != nil {
+	shortage := o.checkCapacity(driverCtx, claim, class)
+	if driverCtx.Err() != nil {
 		return loop.Requeue() // The sidecar is shutting down.
 	}
 	if shortage != nil {
@@ -234,7 +236,8 @@ func (o *Ownership) contend(
 	if err != nil {
 		wait := o.Contention.Backoff(claim.UID, time.Now())
 		logger.Error(err, "Cannot become the owner of the PVC, trying again", "node", o.Reader.Node, "after", wait)
-		// Losing to another node is not an error. A conflict means that the claim kept changing.
+		// selectNode returns no error if another node won. Even a conflict is therefore worth an
+		// event: it means that the claim kept changing.
 		o.Events.Record(claim, provisioning.EventFailed(fmt.Errorf("select node %q for the PVC: %w", o.Reader.Node, err)))
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
@@ -266,9 +269,9 @@ func (o *Ownership) selectNode(ctx context.Context, claim *corev1.PersistentVolu
 	return selected, err
 }
 
-// HasCapacity reports whether this node has the capacity for the claim. It is true if that can't be
-// determined, so that the node that takes the claim reports the error. It reads no more than it
-// needs, because all nodes call it.
+// HasCapacity reports whether this node has the capacity for the claim. If that can't be determined,
+// it returns true, so that some node takes the claim and reports the error. Every node makes this
+// check, so it reads no more objects than it needs.
 func (o *Ownership) HasCapacity(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) bool {
@@ -282,6 +285,7 @@ func (o *Ownership) checkCapacity(
 	if o.Driver == nil {
 		return nil
 	}
+
 	facts := o.Reader.CapacityFacts(ctx, claim, class, provisioning.Placement{Node: o.Reader.Node})
 	request, err := provisioning.CapacityRequest(facts, o.Reader.Settings)
 	size := request.GetCapacityRange().GetRequiredBytes()
@@ -289,6 +293,7 @@ func (o *Ownership) checkCapacity(
 		return nil //nolint:nilerr // The node that takes the claim reports the error.
 	}
 
+	// This error is returned if there is no topology to ask about.
 	shortage := errors.New("the topology requirement excludes the node")
 	for _, accessible := range capacityTopologies(request.GetAccessibilityRequirements(), o.Reader.NodeTopology) {
 		answer, err := o.Driver.GetCapacity(ctx, &csi.GetCapacityRequest{

@@ -17,25 +17,26 @@ import (
 const (
 	// SourcePriority is how long only the node of a claim's data source may take the claim.
 	SourcePriority = time.Minute
-	// The pauses between attempts to locate a source grow within these bounds. The longest one lets
-	// the source's node notice well within SourcePriority.
+	// The pauses between attempts to locate a source grow within these bounds. Even after the longest
+	// pause, the source's node finds the source well within SourcePriority.
 	minLocatePause = time.Second
 	maxLocatePause = SourcePriority / 2
-	// reportingNodes is how many nodes say why a claim waits. The first may be down.
+	// reportingNodes is how many nodes record events about why a claim waits. One node is not enough,
+	// because it may be down.
 	reportingNodes = 2
 	// reportWaitAfter is how long a claim waits for the node of its source before an event says so.
 	// A node that runs takes the claim much sooner.
 	reportWaitAfter = 10 * time.Second
-	// priorityMargin allows for the nodes having located the source at slightly different times.
+	// priorityMargin allows for the nodes locating the source at slightly different times.
 	priorityMargin = 5 * time.Second
 )
 
-// search is what this node knows about the data source of a claim without a selected node. It lasts
-// until a node is selected. If that node fails and gives the claim back, a new search begins.
+// search is what this node knows about the data source of a claim without a selected node. The search
+// lasts until a node is selected. If that node fails and gives the claim back, a new search begins.
 //
-// Contention.mu guards the stored searches. The claim's worker takes a copy with searchOf, changes it
-// without the lock, because that may involve a request, and stores it with updateSearch. The event
-// handlers only read or delete a search, so no change is overwritten.
+// Contention.mu guards the stored searches. The claim's worker takes a copy with searchOf, and stores
+// it with updateSearch. In between, the worker doesn't hold the lock, because it may send a request.
+// The event handlers only read or delete a search, so no change is overwritten.
 type search struct {
 	// The history of the claim, which is fixed when the search begins.
 
@@ -43,22 +44,22 @@ type search struct {
 	beganAt time.Time
 	// wasTaken reports that some node has had the claim before.
 	wasTaken bool
-	// sourceGaveBack reports that the last node that had the claim is taken to be that of the source.
-	// It implies wasTaken.
+	// sourceGaveBack reports that the last node that had the claim is believed to be the source's
+	// node. It implies wasTaken.
 	sourceGaveBack bool
 
-	// The attempts to locate the source, which change only in the phase locating.
+	// The attempts to locate the source. These fields change only until the source is located.
 
 	// lastFailure is the message of the last attempt that failed, or empty if none has. It keeps the
 	// same failure from getting another event.
 	lastFailure string
 	// deferredAt is when this node first put off reading a source that its caches lack, and is zero if
-	// it never has; see takeRead.
+	// it never has; see scheduleRead.
 	deferredAt time.Time
 	// nextReadAt is when this node may read such a source. It is set whenever deferredAt is.
 	nextReadAt time.Time
 
-	// The result, which is zero in the phase locating, and is set once.
+	// The result, which is zero until the source is located, and is set once.
 
 	// place is where the source is, as seen from this node.
 	place provisioning.SourcePlace
@@ -66,8 +67,8 @@ type search struct {
 	// if it had put off the read; see priorityStart.
 	priorityFrom time.Time
 
-	// waitReported reports that the phase sourceElsewhere has lasted for reportWaitAfter, so that the
-	// event about the wait is recorded or left to other nodes.
+	// waitReported reports that the claim has waited for the source's node for reportWaitAfter, and
+	// that this node has recorded the event about the wait or has left that to other nodes.
 	waitReported bool
 }
 
@@ -107,8 +108,8 @@ func (s search) isSourceHere() bool { return s.place.Where != "" && !s.place.Out
 // hasDeferredRead reports whether this node has ever put off reading the source.
 func (s search) hasDeferredRead() bool { return !s.deferredAt.IsZero() }
 
-// turn returns how long this node leaves the claim to others or, if that is over, its rank in the
-// order in which nodes try to take the claim. usual is its rank for a claim without a source.
+// turn returns how much longer this node must leave the claim to others, and its rank in the order in
+// which nodes then try to take the claim. usual is this node's rank for a claim without a source.
 func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	switch s.phase() {
 	case locating:
@@ -120,7 +121,8 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	case sourceElsewhere:
 		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
 	case sourceDeclined:
-		// The first rank stays free, in case it wasn't the source's node that gave the claim back.
+		// All nodes move back by one rank. The first rank stays free for the source's node, in case it
+		// was a different node that gave the claim back.
 		if isRanked := usual.Of != 0; isRanked {
 			return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1}
 		}
@@ -130,31 +132,32 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	return 0, usual
 }
 
-// isTakenBySource reports whether a node that takes the claim now is that of the source. A node
-// does not know the topology of the others, but it knows that none of them may take the claim while
-// the source's node has priority.
+// isTakenBySource reports whether a node that takes the claim now is the source's node. This node
+// doesn't know the topology of other nodes, so it goes by the time: no other node may take the claim
+// while the source's node has priority.
 func (s search) isTakenBySource(now time.Time) bool {
 	if s.sourceGaveBack {
 		return false
 	}
 
 	since := s.priorityFrom
-	if s.hasDeferredRead() { // This node assumes that the first ones located the source at that time.
+	if s.hasDeferredRead() { // Assume that the first-ranked nodes located the source at that time.
 		since = s.deferredAt
 	}
 	priorityHasBegun := !since.IsZero()
 	return !priorityHasBegun || now.Sub(since) < SourcePriority-priorityMargin
 }
 
-// recordsEvents reports whether a node of this rank says why a claim waits. Without an order, all do.
+// recordsEvents reports whether a node of this rank records events. If ranks are unknown, all do.
 func recordsEvents(usual Order) bool { return usual.Place < reportingNodes }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 }
 
-// Taken records that a node is selected for the claim. If that node has the data source and gives the
-// claim back, this one doesn't wait for it again. After any other, the source's node comes first again.
+// Taken records that a node is selected for the claim. This matters if that node gives the claim back
+// later. If it was the source's node, the other nodes don't wait for it again. If it was any other
+// node, the source's node has priority again.
 func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 	if o.ImmediateBinding && hasSource(claim) {
 		o.Contention.noteTaken(claim.UID, time.Now())
@@ -162,37 +165,37 @@ func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
 	o.Contention.Forget(claim.UID)
 }
 
-// sourceTurn tries to locate the claim's data source, and returns the result of search.turn. No
-// node takes the claim before the source is located, because it would most likely be the wrong one.
+// sourceTurn tries to locate the claim's data source, and returns the result of search.turn. No node
+// takes the claim before the source is located, because that node would most likely be the wrong one.
 func (o *Ownership) sourceTurn(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, usual Order,
 ) (time.Duration, Order) {
-	s := o.Contention.searchOf(claim.UID, time.Now())
-	if s.phase() == locating {
+	current := o.Contention.searchOf(claim.UID, time.Now())
+	if current.phase() == locating {
 		mayLocate := true
 		if o.needsRead(claim) {
-			s, mayLocate = s.takeRead(time.Now(), usual, spreadOf(claim.UID, o.Reader.Node))
+			current, mayLocate = current.scheduleRead(time.Now(), usual, jitterOf(claim.UID, o.Reader.Node))
 		}
 		if mayLocate {
-			s = o.locate(ctx, claim, s, usual)
+			current = o.locate(ctx, claim, current, usual)
 		}
-		o.Contention.updateSearch(claim.UID, s)
+		o.Contention.updateSearch(claim.UID, current)
 	}
 
-	wait, order := s.turn(time.Now(), usual)
-	waitsForSourceNode := s.phase() == sourceElsewhere && wait > 0
-	if !waitsForSourceNode || s.waitReported {
+	wait, order := current.turn(time.Now(), usual)
+	waitsForSourceNode := current.phase() == sourceElsewhere && wait > 0
+	if !waitsForSourceNode || current.waitReported {
 		return wait, order
 	}
 
 	// The wait is interrupted once, to tell the user about it.
-	if untilReport := time.Until(s.priorityFrom.Add(reportWaitAfter)); untilReport > 0 {
+	if untilReport := time.Until(current.priorityFrom.Add(reportWaitAfter)); untilReport > 0 {
 		return untilReport, order
 	}
-	s.waitReported = true
-	o.Contention.updateSearch(claim.UID, s)
+	current.waitReported = true
+	o.Contention.updateSearch(claim.UID, current)
 	if recordsEvents(usual) {
-		o.Events.Record(claim, provisioning.EventWaitsForSourceNode(s.place, SourcePriority))
+		o.Events.Record(claim, provisioning.EventWaitsForSourceNode(current.place, SourcePriority))
 	}
 	return wait, order
 }
@@ -225,7 +228,8 @@ func (c *Contention) noteTaken(uid types.UID, now time.Time) {
 	if s, searching := c.searches[uid]; searching {
 		c.takenBySource.Set(uid, s.isTakenBySource(now), refusalMemory)
 	} else if _, known := c.takenBySource.Get(uid); !known {
-		// The claim was taken before this node looked at it, as the node of the source does.
+		// The claim was taken before this node began a search, so assume that the source's node took
+		// it.
 		c.takenBySource.Set(uid, true, refusalMemory)
 	}
 }

@@ -12,9 +12,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// With --node-deployment, the caches of a node lack the PVs of other nodes. This file keeps the
-// nodes from all asking the API server where the source of each clone is, since the source's own
-// node nearly always takes the clone.
+// With --node-deployment, a node's caches lack the PVs of other nodes, so most nodes would have to ask
+// the API server where the source of a clone is. The source's own node nearly always takes the clone,
+// so the other nodes put off that request. A node's rank is its place in the order in which nodes try
+// to take the claim; see Order.
 
 const (
 	// readStep is how much longer a node waits between reads than the node ranked before it.
@@ -25,26 +26,28 @@ const (
 
 // needsRead reports whether only the API server can tell where the source of a clone is.
 func (o *Ownership) needsRead(claim *corev1.PersistentVolumeClaim) bool {
-	r := o.Reader
-	scope := nodecache.Of(r.Cache)
-	ref, err := source.Of(claim, r.Settings.CrossNamespace)
-	if hasPlace := err == nil && ref.Kind == source.Claim && r.Topologies != nil; !hasPlace || scope == nil {
+	reader := o.Reader
+	scope := nodecache.Of(reader.Cache)
+	ref, err := source.Of(claim, reader.Settings.CrossNamespace)
+	// Without topology, a source PVC is tied to no place. scope is nil if the caches have all PVs.
+	if hasPlace := err == nil && ref.Kind == source.Claim && reader.Topologies != nil; !hasPlace || scope == nil {
 		return false
 	}
 	_, known := scope.PVOfClaim(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
 	return !known
 }
 
-// takeRead reports whether this node may read the source now, and returns s with the time of its
-// next read. spread is a number from 0 to 1 that differs from node to node.
-func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, mayRead bool) {
-	switch isRanked := usual.Of > 0; {
-	case isRanked && recordsEvents(usual):
+// scheduleRead reports whether this node may read the source now, and returns s with the time of the
+// next read. jitter is a number from 0 to 1 that differs from node to node.
+func (s search) scheduleRead(now time.Time, order Order, jitter float64) (_ search, mayRead bool) {
+	switch isRanked := order.Of > 0; {
+	case isRanked && recordsEvents(order):
 		// The first nodes never put off a read, because they must tell the user what is wrong.
 		return s, true
 	case s.wasTaken:
-		// The source exists, since a node has taken the claim. Waiting for a read would let the first
-		// nodes take the claim and give it back for ever, because each time the search begins anew.
+		// A node has had the claim before, so the source exists. Assume that it is on another node. If
+		// this node waited for a read, the first nodes could take the claim and give it back forever,
+		// because the wait begins anew each time.
 		s.priorityFrom = now
 		s.place = provisioning.SourcePlace{Where: "on another node", OutOfReach: true}
 		return s, false
@@ -59,12 +62,12 @@ func (s search) takeRead(now time.Time, usual Order, spread float64) (_ search, 
 		mayRead = true
 	}
 
-	pause := time.Duration(usual.Place) * readStep
-	if usual.Of == 0 {
-		// Without ranks no node is first. All leave the source's node time to take the claim, and slow
-		// down while the source is missing.
+	pause := time.Duration(order.Place) * readStep
+	if order.Of == 0 {
+		// The ranks are unknown, so no node is first. Every node leaves the source's node time to take
+		// the claim, and reads less often the longer the source is missing.
 		step := min(max(now.Sub(s.deferredAt), reportWaitAfter), maxUnrankedStep)
-		pause = step + time.Duration(2*spread*float64(step))
+		pause = step + time.Duration(2*jitter*float64(step))
 	}
 	s.nextReadAt = now.Add(pause)
 	return s, mayRead
@@ -81,7 +84,7 @@ func (s search) priorityStart(now time.Time) time.Time {
 	return now
 }
 
-// spreadOf returns a number from 0 to 1 that is a hash of the claim and the node.
-func spreadOf(claim types.UID, node string) float64 {
+// jitterOf returns a number from 0 to 1 that is a hash of the claim and the node.
+func jitterOf(claim types.UID, node string) float64 {
 	return float64(weight(claim, node)) / math.MaxUint64
 }

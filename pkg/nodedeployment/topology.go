@@ -9,6 +9,7 @@ import (
 
 // TopologyWarning returns a warning for the operator if --node-deployment can't assign volumes to
 // nodes, or else "". local is the topology that NodeGetInfo reported, and is nil if there was none.
+// supported is false if the driver doesn't support topology or topology is disabled.
 func TopologyWarning(local *csi.Topology, supported bool) string {
 	switch {
 	case !supported:
@@ -23,12 +24,12 @@ func TopologyWarning(local *csi.Topology, supported bool) string {
 	return ""
 }
 
-// capacityTopologies returns the topologies to call GetCapacity with on this node: the requisite ones
-// that its topology satisfies, or all of them if local is nil. Without a requirement it is a single
-// nil, which stands for a call without topology. It is empty if the requirement excludes the node.
+// capacityTopologies returns the topologies with which this node calls GetCapacity. These are the
+// requisite topologies that the node's own topology, local, satisfies, or all of them if local is nil.
+// The result is empty if the requirement excludes the node.
 func capacityTopologies(requirement *csi.TopologyRequirement, local *csi.Topology) []*csi.Topology {
 	if requirement == nil {
-		return []*csi.Topology{nil}
+		return []*csi.Topology{nil} // This stands for one call without a topology.
 	}
 	var matching []*csi.Topology
 	for _, t := range requirement.GetRequisite() {

@@ -41,10 +41,11 @@ type Cache interface {
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
 }
 
-// releasedPV is a PersistentVolume that is to be deleted, which only certain nodes can do.
+// releasedPV is a PersistentVolume that is to be deleted. Only the sidecars on the nodes that its node
+// affinity selects can delete it.
 type releasedPV struct {
 	pv *corev1.PersistentVolume
-	// seen is when the controller first saw it in that state.
+	// seen is when the controller first saw that the PersistentVolume is to be deleted.
 	seen time.Time
 }
 
@@ -61,6 +62,7 @@ type Config struct {
 	Driver string
 	// InTree is the name of the in-tree plugin that the driver replaces, if there is one.
 	InTree string
+
 	// Interval is the pause between two rounds of checks, and defaults to 30 seconds. A round sends
 	// no request if there is nothing to check.
 	Interval time.Duration
@@ -70,8 +72,8 @@ type Config struct {
 	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted.
 	// It defaults to five minutes.
 	VolumeGrace time.Duration
-	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay
-	// is over. Its StorageClass counts only if Cache has the Class method of *cluster.Informers.
+	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay is
+	// over. A StorageClass can set the delay only if Cache has the Class method of *cluster.Informers.
 	DeleteDelay time.Duration
 }
 
@@ -88,6 +90,7 @@ type Controller struct {
 	claims map[types.UID]*corev1.PersistentVolumeClaim
 	pvs    map[types.UID]releasedPV
 
+	// histories says what earlier rounds found out about the nodes. Only Run's goroutine uses it.
 	histories histories
 }
 
@@ -136,6 +139,8 @@ func (c *Controller) onClaim(old, current *corev1.PersistentVolumeClaim) {
 func (c *Controller) onPV(old, current *corev1.PersistentVolume) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// An update of the same PersistentVolume keeps the time when it was first seen.
 	seen := time.Now()
 	if old != nil {
 		if known, ok := c.pvs[old.UID]; ok && current != nil && current.UID == old.UID {
@@ -143,7 +148,7 @@ func (c *Controller) onPV(old, current *corev1.PersistentVolume) {
 		}
 		delete(c.pvs, old.UID)
 	}
-	if current != nil && needsNode(current, c.names) {
+	if current != nil && awaitsDeletionOnNode(current, c.names) {
 		c.pvs[current.UID] = releasedPV{current, seen}
 	}
 }
@@ -164,7 +169,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 		case <-stop.Done():
 			return nil
 		case <-ticker.C:
-			c.round(stop, work)
+			c.runRound(stop, work)
 		}
 	}
 }

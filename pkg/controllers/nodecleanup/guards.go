@@ -17,8 +17,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Before the PersistentVolume of a lost node is removed, it must pass the checks of package guard
-// that apply to this cleanup, such as the delete delay and the absence of VolumeAttachments.
+// Package guard has the checks that keep a PersistentVolume from being deleted too early, such as the
+// delete delay and the absence of VolumeAttachments. This file applies them to the PVs of lost nodes.
 
 // classCache is a Cache that has StorageClasses.
 type classCache interface {
@@ -50,6 +50,7 @@ func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeCl
 		Claim:         func(_, _ string) *corev1.PersistentVolumeClaim { return claim },
 		Asking:        func(string) []*corev1.PersistentVolumeClaim { return nil },
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
+		// Complete adds the delete delay, and the extra wait that makes up for a fast local clock.
 		Complete: func(f *guard.Facts) {
 			f.Delay = f.Settings.DeletionDelay(released.pv, volume.Class, released.seen)
 			f.Postponement = serverclock.Of(c.cfg.Client).Postponement(released.pv, released.seen, f.Now)
@@ -65,12 +66,13 @@ func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeCl
 // that it is worth asking the API server for its nodes.
 func (c *Controller) isCandidate(released releasedPV) bool {
 	verdict := c.judge(released, nil)
-	// The attachments of a lost node disappear without our help, so the grace period runs meanwhile.
+	// A VolumeAttachment doesn't rule the PV out yet. The attachments of a lost node disappear without
+	// our help, and the grace period can already run in the meantime.
 	return verdict.Action == guard.Delete || verdict.Attachment != nil
 }
 
-// mayRemove reads the claim of a PersistentVolume that has itself just been read, and reports
-// whether the guards permit the removal.
+// mayRemove reports whether the guards permit the removal of a PersistentVolume. The caller has just
+// read the PV from the API server, and mayRemove reads its claim from there too.
 func (c *Controller) mayRemove(ctx context.Context, live releasedPV) (bool, error) {
 	name := guard.ClaimOf(live.pv)
 	claim, err := c.cfg.Client.CoreV1().PersistentVolumeClaims(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})

@@ -16,8 +16,8 @@ type candidate struct {
 }
 
 const (
-	// maxFailed is how many reads of a node may fail in a row before the grace period starts over.
-	maxFailed = 3
+	// maxFailedReads is how many reads of a node may fail in a row before the grace period starts over.
+	maxFailedReads = 3
 	// maxPause is the longest pause, in rounds, between two reads of a node that is healthy.
 	maxPause = 10
 )
@@ -28,14 +28,14 @@ type history struct {
 	state nodeState
 	// since is when the node was first found in that state. It is zero while the state is serving.
 	since time.Time
-	// failed counts the failed reads since the last successful one.
-	failed int
-	// served counts the consecutive reads that found the node serving.
-	served int
-	// next is the earliest time of the next read.
-	next time.Time
-	// seen reports that the current round has come across the candidate.
-	seen bool
+	// failedReads counts the failed reads since the last successful one.
+	failedReads int
+	// servingReads counts the consecutive reads that found the node serving.
+	servingReads int
+	// nextReadAt is the earliest time of the next read.
+	nextReadAt time.Time
+	// seenInRound reports that the current round has come across the candidate.
+	seenInRound bool
 }
 
 // record stores the result of a read, and returns for how long the node has been gone or without the
@@ -43,55 +43,55 @@ type history struct {
 func (h *history) record(state nodeState, err error, now time.Time, interval time.Duration) time.Duration {
 	switch {
 	case err != nil:
-		// After many failures the node may have served in the meantime.
-		if h.failed++; h.failed > maxFailed {
+		// The node may have been back during so many failures, so the grace period starts over.
+		if h.failedReads++; h.failedReads > maxFailedReads {
 			h.state = serving
 			h.since = time.Time{}
 		}
 		return 0
 	case state == serving:
 		// The pause doubles each time, so that objects of healthy nodes cause few requests.
-		h.served++
+		h.servingReads++
 		h.state = serving
 		h.since = time.Time{}
-		h.failed = 0
-		h.next = now.Add(backoff.Delay(interval, maxPause*interval, h.served))
+		h.failedReads = 0
+		h.nextReadAt = now.Add(backoff.Delay(interval, maxPause*interval, h.servingReads))
 		return 0
 	case state != h.state:
 		h.since = now
 	}
 
 	h.state = state
-	h.failed = 0
-	h.served = 0
-	h.next = time.Time{}
+	h.failedReads = 0
+	h.servingReads = 0
+	h.nextReadAt = time.Time{}
 	return now.Sub(h.since)
 }
 
-// histories has the last round's candidates. A claim with another selected node is a new candidate.
+// histories has the history of each candidate. A claim whose selected node changes is a new candidate.
 type histories map[candidate]*history
 
-// due returns the history of a candidate whose node must be read in this round. It returns nil if
-// the candidate is new or its pause has not ended.
-func (all histories) due(c candidate, now time.Time) *history {
+// visit notes that the current round has seen a candidate. It returns the candidate's history if the
+// node must be read in this round, and nil if the candidate is new or its next read is later.
+func (all histories) visit(c candidate, now time.Time) *history {
 	h, known := all[c]
 	if !known {
-		all[c] = &history{seen: true}
+		all[c] = &history{seenInRound: true}
 		return nil
 	}
-	h.seen = true
-	if now.Before(h.next) {
+	h.seenInRound = true
+	if now.Before(h.nextReadAt) {
 		return nil
 	}
 	return h
 }
 
-// end removes the candidates that the round has not seen.
-func (all histories) end() {
+// endRound removes the candidates that the round has not seen.
+func (all histories) endRound() {
 	for c, h := range all {
-		if !h.seen {
+		if !h.seenInRound {
 			delete(all, c)
 		}
-		h.seen = false
+		h.seenInRound = false
 	}
 }

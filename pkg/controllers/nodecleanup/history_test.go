@@ -52,7 +52,7 @@ func TestHistory(t *testing.T) {
 			if got := h.record(one, nil, now, time.Minute); got != tc.age {
 				t.Errorf("age %s, want %s", got, tc.age)
 			}
-			if now.Before(h.next) {
+			if now.Before(h.nextReadAt) {
 				t.Error("not looked at in the next round")
 			}
 		})
@@ -66,18 +66,18 @@ func TestPauses(t *testing.T) {
 	var pauses []int
 	for range 6 {
 		h.record(serving, nil, now, time.Minute)
-		pauses = append(pauses, int(h.next.Sub(now)/time.Minute))
-		now = h.next
+		pauses = append(pauses, int(h.nextReadAt.Sub(now)/time.Minute))
+		now = h.nextReadAt
 	}
 	if diff := cmp.Diff([]int{2, 4, 8, 10, 10, 10}, pauses); diff != "" {
 		t.Errorf("pauses (-want +got):\n%s", diff)
 	}
 	h.record(gone, nil, now, time.Minute)
-	if now.Before(h.next) {
+	if now.Before(h.nextReadAt) {
 		t.Error("what is wrong waits for its next look")
 	}
 	h.record(serving, nil, now, time.Minute)
-	if got := h.next.Sub(now); got != 2*time.Minute {
+	if got := h.nextReadAt.Sub(now); got != 2*time.Minute {
 		t.Errorf("pause %s after something was wrong", got)
 	}
 }
@@ -96,11 +96,11 @@ func TestHistories(t *testing.T) {
 	} {
 		var known []string
 		for name := range strings.FieldsSeq(tc.see) {
-			if all.due(candidate{uid: types.UID(name)}, time.Now()) != nil {
+			if all.visit(candidate{uid: types.UID(name)}, time.Now()) != nil {
 				known = append(known, name)
 			}
 		}
-		all.end()
+		all.endRound()
 		if got := strings.Join(known, " "); got != tc.known {
 			t.Errorf("round %d: %q were known, want %q", i, got, tc.known)
 		}

@@ -30,13 +30,13 @@ func (c *Controller) newNodeReader() *nodeReader {
 	return &nodeReader{client: c.cfg.Client, driver: c.cfg.Driver, results: map[any]nodeResult{}}
 }
 
-// node returns the state of the node of that name.
-func (r *nodeReader) node(ctx context.Context, name string) (nodeState, error) {
+// stateOf returns the state of the node of that name.
+func (r *nodeReader) stateOf(ctx context.Context, name string) (nodeState, error) {
 	return r.once(name, func() (nodeState, error) { return r.get(ctx, name) })
 }
 
-// anyOf returns serving if a Node matches one of the queries, with or without the driver. Otherwise
-// it returns gone.
+// anyOf returns serving if any Node matches one of the queries, even if that Node doesn't run the
+// driver. It returns gone if no Node matches.
 func (r *nodeReader) anyOf(ctx context.Context, queries []nodeQuery) (nodeState, error) {
 	for _, q := range queries {
 		if state, err := r.once(q, func() (nodeState, error) { return r.list(ctx, q) }); err != nil || state != gone {
@@ -83,7 +83,7 @@ func (r *nodeReader) get(ctx context.Context, node string) (nodeState, error) {
 	return driverless, nil
 }
 
-// list returns serving if any node matches, else gone. An empty page may be followed by others.
+// list returns serving if any Node matches the query, and gone if none does.
 func (r *nodeReader) list(ctx context.Context, q nodeQuery) (nodeState, error) {
 	options := metav1.ListOptions{LabelSelector: q.labels, FieldSelector: q.fields, Limit: 1}
 	for {
@@ -96,6 +96,6 @@ func (r *nodeReader) list(ctx context.Context, q nodeQuery) (nodeState, error) {
 		case page.Continue == "":
 			return gone, nil
 		}
-		options.Continue = page.Continue
+		options.Continue = page.Continue // An empty page may be followed by one with a match.
 	}
 }

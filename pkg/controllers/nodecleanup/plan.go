@@ -42,9 +42,9 @@ const (
 	gone
 )
 
-// needsNode reports whether a volume of the driver is to be deleted, and has a node affinity, so
-// that only the sidecars on certain nodes can delete it.
-func needsNode(pv *corev1.PersistentVolume, n names) bool {
+// awaitsDeletionOnNode reports whether a volume of the driver is to be deleted and has a node
+// affinity. Only the sidecars on the nodes that the affinity selects can delete such a volume.
+func awaitsDeletionOnNode(pv *corev1.PersistentVolume, n names) bool {
 	return volume.Owned(pv, n.driver, n.inTree) && volume.ShouldDelete(pv) && len(affinityTerms(pv)) > 0
 }
 
@@ -61,22 +61,23 @@ type nodeQuery struct {
 	fields string
 }
 
-// queriesFor returns the queries that find the nodes of a volume. There is one for each term of its
-// affinity, and one for the node that provisioned it, which may exist without its topology labels.
-// It returns an error if the affinity cannot be expressed as selectors.
+// queriesFor returns the queries that find the nodes of a volume, one for each term of its node
+// affinity. It returns an error if the affinity cannot be expressed as selectors.
 func queriesFor(pv *corev1.PersistentVolume, driver string) ([]nodeQuery, error) {
-	var all []nodeQuery
+	var queries []nodeQuery
 	for i, term := range affinityTerms(pv) {
 		q, err := queryFor(term)
 		if err != nil {
 			return nil, fmt.Errorf("term %d of the node affinity: %w", i, err)
 		}
-		all = append(all, q)
+		queries = append(queries, q)
 	}
+
+	// The node that provisioned the volume may still exist, but have lost its topology labels.
 	if node := nodelocal.ProvisionedOn(pv, driver); node != "" {
-		all = append(all, nodeQuery{fields: fields.OneTermEqualSelector(metav1.ObjectNameField, node).String()})
+		queries = append(queries, nodeQuery{fields: fields.OneTermEqualSelector(metav1.ObjectNameField, node).String()})
 	}
-	return all, nil
+	return queries, nil
 }
 
 var operators = map[corev1.NodeSelectorOperator]selection.Operator{
@@ -107,12 +108,12 @@ func queryFor(term corev1.NodeSelectorTerm) (nodeQuery, error) {
 		selector = selector.Add(*requirement)
 	}
 
-	var named []fields.Selector
+	var nameSelectors []fields.Selector
 	for _, f := range term.MatchFields {
 		if f.Key != metav1.ObjectNameField || f.Operator != corev1.NodeSelectorOpIn || len(f.Values) != 1 {
 			return nodeQuery{}, fmt.Errorf("field %q with operator %q and %d values", f.Key, f.Operator, len(f.Values))
 		}
-		named = append(named, fields.OneTermEqualSelector(f.Key, f.Values[0]))
+		nameSelectors = append(nameSelectors, fields.OneTermEqualSelector(f.Key, f.Values[0]))
 	}
-	return nodeQuery{labels: selector.String(), fields: fields.AndSelectors(named...).String()}, nil
+	return nodeQuery{labels: selector.String(), fields: fields.AndSelectors(nameSelectors...).String()}, nil
 }

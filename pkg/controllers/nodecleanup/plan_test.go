@@ -89,7 +89,7 @@ func TestNeedsNode(t *testing.T) {
 			t.Parallel()
 			pv := tc.pv.Obj()
 			pv.Spec.NodeAffinity = tc.affinity
-			if got := needsNode(pv, testNames); got != tc.want {
+			if got := awaitsDeletionOnNode(pv, testNames); got != tc.want {
 				t.Errorf("needsNode %v, want %v", got, tc.want)
 			}
 		})

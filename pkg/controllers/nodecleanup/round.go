@@ -30,34 +30,35 @@ const (
 type round struct {
 	*Controller
 	now time.Time
-	// nodes caches its reads for all candidates. A new reader must confirm a result before each write.
+	// nodes reads each node once for all candidates. A new reader checks again before each write.
 	nodes *nodeReader
-	// finalizers remembers a missing permission only for this round, so that the next one notices a grant.
+	// finalizers removes the finalizers of PVs. It remembers a missing permission, so each round has
+	// its own and notices when the permission is granted.
 	finalizers *cluster.PVFinalizers
 	// writesLeft is how many more objects of the current kind this round may change.
 	writesLeft int
 }
 
-// round cleans up the candidates whose nodes have been gone, or without the driver, for the grace
+// runRound cleans up the candidates whose nodes have been gone, or without the driver, for the grace
 // period. Candidates whose nodes cannot be read are skipped.
-func (c *Controller) round(stop, work context.Context) {
-	defer c.histories.end()
+func (c *Controller) runRound(stop, work context.Context) {
+	defer c.histories.endRound()
 	r := &round{Controller: c, now: time.Now(), nodes: c.newNodeReader()}
 	r.finalizers = cluster.NewPVFinalizers(cluster.NewAccess(c.cfg.Client, cluster.PVResource(), metav1.NamespaceAll))
 	var failures loop.Failures
 
 	// The order is random, so that objects that cannot be written do not block the others.
 	r.writesLeft = maxPerRound
-	for _, claim := range snapshot(c, c.claims) {
+	for _, claim := range copyValues(c, c.claims) {
 		if stop.Err() == nil {
-			failures.Add(loop.Guard(work, component, func() error { return r.claim(work, claim) }))
+			failures.Add(loop.Guard(work, component, func() error { return r.cleanUpClaim(work, claim) }))
 		}
 	}
 
 	r.writesLeft = maxPerRound
-	for _, pv := range snapshot(c, c.pvs) {
+	for _, pv := range copyValues(c, c.pvs) {
 		if stop.Err() == nil && c.isCandidate(pv) {
-			failures.Add(loop.Guard(work, component, func() error { return r.pv(work, pv) }))
+			failures.Add(loop.Guard(work, component, func() error { return r.cleanUpPV(work, pv) }))
 		}
 	}
 
@@ -71,41 +72,45 @@ func (c *Controller) round(stop, work context.Context) {
 	}
 }
 
-// snapshot returns the values of one of the controller's maps, in random order.
-func snapshot[T any](c *Controller, objects map[types.UID]T) []T {
+// copyValues returns the values of one of the controller's maps, in random order.
+func copyValues[T any](c *Controller, objects map[types.UID]T) []T {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(objects))
 }
 
-// confirmed returns the state of a candidate's node, if it has lasted for the grace period and a second
-// read confirms it. It returns serving if there is nothing to do now, or with the error of a read.
-func (r *round) confirmed(
+// confirmLoss reads the state of a candidate's node. It returns gone or driverless only if that state
+// has lasted for the grace period, and a second read confirms it. In all other cases, including
+// errors, it returns serving, which means that the candidate is left alone.
+func (r *round) confirmLoss(
 	key candidate, grace time.Duration, read func(*nodeReader) (nodeState, error),
 ) (nodeState, error) {
-	h := r.histories.due(key, r.now)
-	if h == nil {
+	nodeHistory := r.histories.visit(key, r.now)
+	if nodeHistory == nil {
 		return serving, nil
 	}
+
 	state, err := read(r.nodes)
-	if h.record(state, err, r.now, r.cfg.Interval) < grace || r.writesLeft == 0 {
+	// record stores the result, and returns for how long the node has been lost.
+	if nodeHistory.record(state, err, r.now, r.cfg.Interval) < grace || r.writesLeft == 0 {
 		return serving, err
 	}
 
+	// The first read may date from the start of the round, and the node may have come back since.
 	r.writesLeft--
-	again, err := read(r.newNodeReader())
-	if err != nil || again != state {
-		h.record(again, err, r.now, r.cfg.Interval)
+	freshState, err := read(r.newNodeReader())
+	if err != nil || freshState != state {
+		nodeHistory.record(freshState, err, r.now, r.cfg.Interval)
 		return serving, err
 	}
 	return state, nil
 }
 
-// claim removes a lost node from a claim. It returns errors of reading nodes, and logs all others.
-func (r *round) claim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
+// cleanUpClaim removes a lost node from a claim. It returns errors of node reads, and logs all others.
+func (r *round) cleanUpClaim(ctx context.Context, claim *corev1.PersistentVolumeClaim) error {
 	node := selectedNode(claim, r.names)
-	state, err := r.confirmed(candidate{uid: claim.UID, node: node}, r.cfg.ClaimGrace,
-		func(nodes *nodeReader) (nodeState, error) { return nodes.node(ctx, node) })
+	state, err := r.confirmLoss(candidate{uid: claim.UID, node: node}, r.cfg.ClaimGrace,
+		func(nodes *nodeReader) (nodeState, error) { return nodes.stateOf(ctx, node) })
 	if err != nil || state == serving {
 		return err
 	}
@@ -128,13 +133,13 @@ func (c *Controller) removeSelectedNode(
 		}
 		return changed
 	})
-	gone := errors.Is(err, cluster.ErrGone)
-	if err != nil && !gone {
+	isClaimGone := errors.Is(err, cluster.ErrGone)
+	if err != nil && !isClaimGone {
 		return err
 	}
 
 	c.onClaim(claim, nil) // Drop the outdated version. The watch will deliver the new one.
-	if gone || !changed {
+	if isClaimGone || !changed {
 		return nil
 	}
 
@@ -150,9 +155,9 @@ func (c *Controller) removeSelectedNode(
 	return nil
 }
 
-// pv removes a PV whose nodes are all gone. It returns errors of reading nodes, and logs all others.
-func (r *round) pv(ctx context.Context, found releasedPV) error {
-	pv := found.pv
+// cleanUpPV removes a PV whose nodes are all gone. It returns errors of node reads, and logs others.
+func (r *round) cleanUpPV(ctx context.Context, released releasedPV) error {
+	pv := released.pv
 	ctx = pvlog.NewContext(ctx, pv, handleOf(pv))
 
 	queries, err := queriesFor(pv, r.cfg.Driver)
@@ -160,12 +165,13 @@ func (r *round) pv(ctx context.Context, found releasedPV) error {
 		klog.FromContext(ctx).V(4).Info("Cannot find the nodes of the volume", "reason", err.Error())
 		return nil
 	}
-	state, err := r.confirmed(candidate{uid: pv.UID}, r.cfg.VolumeGrace,
+
+	state, err := r.confirmLoss(candidate{uid: pv.UID}, r.cfg.VolumeGrace,
 		func(nodes *nodeReader) (nodeState, error) { return nodes.anyOf(ctx, queries) })
 	if err != nil || state == serving {
 		return err
 	}
-	if err := r.removePV(ctx, pv, found.seen); err != nil {
+	if err := r.removePV(ctx, pv, released.seen); err != nil {
 		klog.FromContext(ctx).Error(err, "Cannot remove the PersistentVolume of nodes that are gone, trying again")
 	}
 	return nil
@@ -180,8 +186,8 @@ func (r *round) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen 
 		return nil
 	case err != nil:
 		return fmt.Errorf("read PersistentVolume: %w", err)
-	case live.UID != pv.UID || !needsNode(live, r.names):
-		return nil
+	case live.UID != pv.UID || !awaitsDeletionOnNode(live, r.names):
+		return nil // The PV was replaced, or is no longer to be deleted.
 	}
 	if allowed, err := r.mayRemove(ctx, releasedPV{live, seen}); !allowed {
 		return err
@@ -200,6 +206,8 @@ func (r *round) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen 
 	r.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
 		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted",
 		r.cfg.Driver, handleOf(pv))
+
+	// No sidecar is left that would delete the volume and then remove the finalizer.
 	if err := r.finalizers.Write(ctx, r.cfg.Client,
 		cluster.FinalizerPatch{PV: pv.Name, UID: pv.UID, Finalizer: wellknown.FinalizerPV, Remove: true},
 	); err != nil {
