@@ -26,7 +26,7 @@ type timeout struct {
 
 func (d *Driver) defaultTimeout() timeout { return timeout{d.cfg.Timeout, "--timeout"} }
 
-// timeoutOf returns the timeout that a flag sets, or that of --timeout if the flag's value is zero.
+// timeoutOf returns the timeout that the named flag sets. If its value is zero, --timeout applies.
 func (d *Driver) timeoutOf(flag string, value time.Duration) timeout {
 	if value == 0 {
 		return timeout{d.cfg.Timeout, "--timeout or " + flag}
@@ -66,9 +66,11 @@ func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest)
 	return sendWhenAllowed(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
 }
 
-// DeleteVolume calls the driver with Timeouts.Delete, and returns errors as CreateVolume does. If
-// Config.MayCall refuses the call, it waits for Config.AwaitCall but then returns outcome.ErrPostponed
-// without sending anything, because the caller must check again that nobody needs the volume.
+// DeleteVolume calls the driver with Timeouts.Delete, and returns errors as CreateVolume does.
+//
+// If Config.MayCall refuses the call, DeleteVolume waits for Config.AwaitCall and then returns
+// outcome.ErrPostponed. It doesn't send the call after that wait, because the caller must first
+// check again that nobody needs the volume.
 func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error {
 	_, err := send(ctx, d, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
 	if errors.Is(err, outcome.ErrPostponed) {
@@ -77,7 +79,7 @@ func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest)
 	return err
 }
 
-// GetCapacity calls the driver with Config.Timeout. It waits and fails as CreateVolume does.
+// GetCapacity calls the driver with Config.Timeout. It waits and returns errors as CreateVolume does.
 func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
 	return sendWhenAllowed(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
@@ -85,7 +87,7 @@ func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (
 // maxListSize limits a response to ListVolumes. A driver without paging returns all volumes at once.
 const maxListSize = 256 << 20
 
-// ListVolumes calls the driver with Config.Timeout, ignoring MayCall. It fails as CreateVolume does.
+// ListVolumes calls the driver without asking Config.MayCall. It returns errors as CreateVolume does.
 func (d *Driver) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
@@ -123,19 +125,19 @@ func (d *Driver) acquire(ctx context.Context) (*link, error) {
 	return l, nil
 }
 
-// awaitCall waits for Config.AwaitCall, and reports whether that has allowed a call.
+// awaitCall blocks in Config.AwaitCall, if that is set, and returns true if AwaitCall allows a call.
 func (d *Driver) awaitCall(ctx context.Context) bool {
 	return d.cfg.AwaitCall != nil && d.cfg.AwaitCall(ctx) == nil
 }
 
-// sendWhenAllowed is like send, but waits while Config.MayCall refuses a call that may be allowed
-// soon. The timeout begins after the wait.
+// sendWhenAllowed waits for Config.AwaitCall, and then starts the timeout and sends the call.
 func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
-	f func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
+	rpc func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (R, error) {
 	for {
 		allowed := d.awaitCall(ctx)
-		resp, err := send(ctx, d, limit, f, req)
+		resp, err := send(ctx, d, limit, rpc, req)
+		// Try again only if Config.MayCall has refused a call that was allowed a moment ago.
 		if !allowed || !errors.Is(err, outcome.ErrPostponed) {
 			return resp, err
 		}
@@ -144,7 +146,7 @@ func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
 
 // send calls a method of the controller service, unless Config.MayCall returns an error.
 func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
-	f func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
+	rpc func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (resp R, err error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
@@ -153,32 +155,35 @@ func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
 	defer l.release()
 	return call(ctx, &exchange{mayCall: d.MayCall}, limit,
 		func(ctx context.Context, req Q, opts ...grpc.CallOption) (R, error) {
-			return f(l.controller, ctx, req, opts...)
+			return rpc(l.controller, ctx, req, opts...)
 		}, req)
 }
 
-// call calls f with a timeout, records the call in e, and returns errors as CreateVolume does.
-func call[Q, R any](ctx context.Context, e *exchange, limit timeout, f method[Q, R], req Q) (R, error) {
-	limited, cancel := context.WithTimeout(ctx, limit.duration)
+// call invokes rpc with a timeout, and returns errors as CreateVolume describes. To classify an
+// error, it records in progress how far the call has got.
+func call[Q, R any](ctx context.Context, progress *exchange, limit timeout, rpc method[Q, R], req Q) (R, error) {
+	callCtx, cancel := context.WithTimeout(ctx, limit.duration)
 	defer cancel()
-	resp, err := f(e.recorded(limited), req)
-	err = e.origin(limited, err)
-	if status.Code(err) == codes.DeadlineExceeded && expired(limited) && !expired(ctx) {
+	resp, err := rpc(progress.attachTo(callCtx), req)
+	err = progress.classifyError(callCtx, err)
+
+	// Suggest a flag only if the call's own timeout has expired, and not the caller's deadline.
+	if status.Code(err) == codes.DeadlineExceeded && expired(callCtx) && !expired(ctx) {
 		err = fmt.Errorf("%w (no response within %s; if the driver needs longer, raise %s)",
 			err, limit.duration, limit.flags)
 	}
 	return resp, err
 }
 
-// ask calls f on a connection whose driver is not identified yet. If the connection is lost, it
-// returns errRestarted. The end of ctx cancels the call, but the deadline that the driver sees is
-// always that of the call's own timeout.
-func ask[Q, R any](ctx context.Context, d *Driver, l *link, f method[Q, R], req Q) (R, error) {
+// setupCall makes one of the calls that probe and identify the driver on a new connection. If the
+// connection is lost, it returns errRestarted.
+func setupCall[Q, R any](ctx context.Context, d *Driver, l *link, rpc method[Q, R], req Q) (R, error) {
+	// The end of ctx cancels the call, but the deadline of ctx is not passed on to the driver.
 	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	resp, err := call(callCtx, &exchange{}, d.defaultTimeout(), f, req)
-	if err != nil && l.lostBy(ctx, err) {
+	resp, err := call(callCtx, &exchange{}, d.defaultTimeout(), rpc, req)
+	if err != nil && l.confirmLoss(ctx, err) {
 		err = errRestarted
 	}
 	return resp, err

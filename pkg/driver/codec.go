@@ -15,14 +15,14 @@ import (
 const (
 	// fieldRequirements is the number of accessibility_requirements in csi.CreateVolumeRequest.
 	fieldRequirements protoreflect.FieldNumber = 7
-	// minSharedBytes is the size from which encoded requirements are sent without being copied.
+	// minSharedBytes is the smallest size at which encoded requirements are sent without a copy.
 	minSharedBytes = 4 << 10
 )
 
-// codec is gRPC's protobuf codec with two additions. It doesn't copy the accessibility requirements
-// of a CreateVolume request if package topology has already encoded them: in a large cluster they
-// take hundreds of kilobytes, and are the same for all calls in flight. It also notes when a response
-// can't be decoded, so that gRPC's error isn't taken for the driver's.
+// codec is gRPC's protobuf codec with two additions:
+//   - If package topology has already encoded the accessibility requirements of a CreateVolume
+//     request, codec doesn't copy them. They can take hundreds of kilobytes, and calls share them.
+//   - It records a response that can't be decoded, so that gRPC's error isn't taken for the driver's.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{CodecV2: encoding.GetCodecV2("proto")} }
@@ -48,7 +48,7 @@ func (c codec) Marshal(message any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.SliceBuffer(rest), mem.SliceBuffer(shared)}, nil
 }
 
-// Unmarshal decodes a message. For a recordedReply, it also notes whether decoding failed.
+// Unmarshal decodes a response. If it gets a recordedReply, it also records whether decoding failed.
 func (c codec) Unmarshal(data mem.BufferSlice, message any) error {
 	recorded, ok := message.(*recordedReply)
 	if !ok {
@@ -59,8 +59,9 @@ func (c codec) Unmarshal(data mem.BufferSlice, message any) error {
 	return err
 }
 
-// encodedRequirements returns the bytes of requirements that package topology has encoded, which it
-// stores as the unknown fields of an otherwise empty message. For other requirements it returns nil.
+// encodedRequirements returns the wire format of requirements that package topology has encoded in
+// advance, and nil for other requirements. That package stores the bytes as the unknown fields of an
+// otherwise empty message.
 func encodedRequirements(r *csi.TopologyRequirement) []byte {
 	if len(r.GetRequisite()) > 0 || len(r.GetPreferred()) > 0 {
 		return nil

@@ -45,7 +45,8 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 	}
 	cfg.Metrics.setConnected(true)
 	klog.FromContext(ctx).Info("Connected to the CSI driver", "driver", d.identity.Name, "address", cfg.Address,
-		"pluginCapabilities", names(d.identity.Plugin), "controllerCapabilities", names(d.identity.Controller))
+		"pluginCapabilities", capabilityNames(d.identity.Plugin),
+		"controllerCapabilities", capabilityNames(d.identity.Controller))
 	return d, nil
 }
 
@@ -57,40 +58,44 @@ func dialUnix(ctx context.Context, path string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 
-// establish connects to the driver and identifies it. It retries with backoff until ctx ends, the
-// socket's mount turns out to be removed, or identifying fails with an error that isn't retriable.
-func (d *Driver) establish(ctx context.Context, wait *waitReporter) (*link, Identity, error) {
+// establish connects to the driver and reads its identity, and retries with backoff. It gives up if
+// ctx ends, if the socket's directory was removed on the host, or if the driver returns an error
+// that isn't worth retrying.
+func (d *Driver) establish(ctx context.Context, reporter *waitReporter) (*link, Identity, error) {
 	isReconnect := d.identity.Name != ""
 	for failures := 0; ; failures++ {
+		// err is why this attempt failed. fatal is set if further attempts would be useless.
 		var fatal error
 		l, err := d.open(ctx)
 		if err != nil {
 			fatal = checkMount(d.path)
 		} else {
 			var identity Identity
-			if identity, err = d.identify(ctx, l, wait, isReconnect); err == nil {
+			if identity, err = d.identify(ctx, l, reporter, isReconnect); err == nil {
 				return l, identity, nil
 			}
 			l.retire()
 			fatal = unlessRetriable(err, isReconnect)
 		}
 
+		// If ctx has ended, that is probably why the attempt failed, and the select below reports it.
 		if ctx.Err() == nil && fatal != nil {
 			return nil, Identity{}, fmt.Errorf("CSI driver at %q: %w", d.cfg.Address, fatal)
 		}
 		if ctx.Err() == nil {
-			wait.report(ctx, err)
+			reporter.report(ctx, err)
 		}
 		select {
-		case <-time.After(backoff.Delay(firstRedial, maxRedial, failures)):
+		case <-time.After(backoff.Delay(firstRedialDelay, maxRedialDelay, failures)):
 		case <-ctx.Done():
-			return nil, Identity{}, wait.ended(ctx)
+			return nil, Identity{}, reporter.abortedError(ctx)
 		}
 	}
 }
 
-// unlessRetriable returns nil if another attempt should follow, and otherwise err. A lost connection
-// is retriable. So is a temporary error when reconnecting, because the driver has just restarted.
+// unlessRetriable returns err, or nil if another attempt to connect may succeed. A lost connection
+// is always retriable. A temporary gRPC error is retriable only during a reconnection, because the
+// driver has then just restarted.
 func unlessRetriable(err error, isReconnect bool) error {
 	if errors.Is(err, errRestarted) || isReconnect && isTemporary(err) {
 		return nil
@@ -98,7 +103,7 @@ func unlessRetriable(err error, isReconnect bool) error {
 	return err
 }
 
-// open tries to connect once.
+// open makes one attempt to open a gRPC connection to the driver's socket.
 func (d *Driver) open(ctx context.Context) (*link, error) {
 	raw, err := d.cfg.dial(ctx, d.path)
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Err != nil {
@@ -107,6 +112,7 @@ func (d *Driver) open(ctx context.Context) (*link, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	interceptors := []grpc.UnaryClientInterceptor{logCalls, d.cfg.Metrics.intercept}
 	if d.cfg.Intercept != nil {
 		interceptors = append([]grpc.UnaryClientInterceptor{d.cfg.Intercept}, interceptors...)
@@ -115,12 +121,12 @@ func (d *Driver) open(ctx context.Context) (*link, error) {
 }
 
 // identify waits until the driver is ready and reads its identity.
-func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, isReconnect bool) (Identity, error) {
-	if err := d.probe(ctx, l, wait); err != nil {
+func (d *Driver) identify(ctx context.Context, l *link, reporter *waitReporter, isReconnect bool) (Identity, error) {
+	if err := d.probe(ctx, l, reporter); err != nil {
 		return Identity{}, err
 	}
 
-	info, err := ask(ctx, d, l, l.identity.GetPluginInfo, &csi.GetPluginInfoRequest{})
+	info, err := setupCall(ctx, d, l, l.identity.GetPluginInfo, &csi.GetPluginInfoRequest{})
 	name := info.GetName()
 	if err == nil && name == "" {
 		err = errors.New("the name is empty")
@@ -130,11 +136,12 @@ func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, isRe
 	}
 
 	if !isReconnect {
-		migrated := d.cfg.Migrated(name)
-		d.cfg.Metrics.setDriver(name, migrated)
-		if migrated {
+		replacesInTree := d.cfg.Migrated(name)
+		d.cfg.Metrics.setDriver(name, replacesInTree)
+		if replacesInTree {
 			klog.FromContext(ctx).V(2).Info("The CSI driver serves the volumes of an in-tree plugin", "driver", name)
-			if err := d.probe(ctx, l, wait); err != nil {
+			// external-provisioner also probes such a driver a second time.
+			if err := d.probe(ctx, l, reporter); err != nil {
 				return Identity{}, err
 			}
 		}
@@ -142,19 +149,19 @@ func (d *Driver) identify(ctx context.Context, l *link, wait *waitReporter, isRe
 	return d.readIdentity(ctx, l, name)
 }
 
-// probe waits until the driver is ready. In CSI, a response without the ready field means that it is.
-func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
+// probe calls Probe until the driver is ready.
+func (d *Driver) probe(ctx context.Context, l *link, reporter *waitReporter) error {
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	for {
-		resp, err := ask(ctx, d, l, l.identity.Probe, &csi.ProbeRequest{})
+		resp, err := setupCall(ctx, d, l, l.identity.Probe, &csi.ProbeRequest{})
 		switch {
 		case err == nil && (resp.GetReady() == nil || resp.GetReady().GetValue()):
-			return nil
+			return nil // In CSI, a response without the ready field means that the driver is ready.
 		case err == nil:
-			wait.report(ctx, errNotReady)
+			reporter.report(ctx, errNotReady)
 		case ctx.Err() == nil && isTemporary(err):
-			wait.report(ctx, fmt.Errorf("%w: %w", errNotReady, err))
+			reporter.report(ctx, fmt.Errorf("%w: %w", errNotReady, err))
 		default:
 			return fmt.Errorf("probe: %w", err)
 		}
@@ -168,17 +175,18 @@ func (d *Driver) probe(ctx context.Context, l *link, wait *waitReporter) error {
 
 // readIdentity reads the capabilities of the driver and, with Config.Node, calls NodeGetInfo.
 func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identity, error) {
-	plugin, err := ask(ctx, d, l, l.identity.GetPluginCapabilities, &csi.GetPluginCapabilitiesRequest{})
+	plugin, err := setupCall(ctx, d, l, l.identity.GetPluginCapabilities, &csi.GetPluginCapabilitiesRequest{})
 	if err != nil {
 		return Identity{}, fmt.Errorf("read the plugin capabilities of %q: %w", name, err)
 	}
-	controller, err := ask(ctx, d, l, l.controller.ControllerGetCapabilities, &csi.ControllerGetCapabilitiesRequest{})
+	controller, err := setupCall(ctx, d, l, l.controller.ControllerGetCapabilities, &csi.ControllerGetCapabilitiesRequest{})
 	if err != nil {
 		return Identity{}, fmt.Errorf("read the controller capabilities of %q: %w", name, err)
 	}
+
 	identity := Identity{Name: name, Plugin: pluginSet(plugin), Controller: controllerSet(controller)}
 	if d.cfg.Node {
-		if identity.Node, err = ask(ctx, d, l, l.node.NodeGetInfo, &csi.NodeGetInfoRequest{}); err != nil {
+		if identity.Node, err = setupCall(ctx, d, l, l.node.NodeGetInfo, &csi.NodeGetInfoRequest{}); err != nil {
 			return Identity{}, fmt.Errorf("read the node of %q: %w", name, err)
 		}
 	}
@@ -187,8 +195,8 @@ func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identi
 
 const (
 	unixPrefix = "unix://"
-	// maxPath is the longest path of a Unix socket: the size of sun_path without the final zero byte.
-	maxPath = 107
+	// maxPathBytes is the longest path of a Unix socket (sun_path without the final zero byte).
+	maxPathBytes = 107
 )
 
 // CheckAddress returns an error if the address is not valid. It does not access the file system.
@@ -207,9 +215,9 @@ func socketPath(address string) (string, error) {
 			"CSI address %q is invalid: specify an absolute path (/run/csi/socket) or unix:// and an absolute path (unix:///run/csi/socket)",
 			address)
 	}
-	if len(path) > maxPath {
+	if len(path) > maxPathBytes {
 		return "", fmt.Errorf("CSI address %q is invalid: the path of a socket has at most %d bytes, this one has %d",
-			address, maxPath, len(path))
+			address, maxPathBytes, len(path))
 	}
 	return path, nil
 }

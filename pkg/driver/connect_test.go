@@ -35,10 +35,10 @@ func TestConnect(t *testing.T) {
 		t.Errorf("name %q", id.Name)
 	}
 	if !id.Plugin.Has(csi.PluginCapability_Service_CONTROLLER_SERVICE) || id.Plugin.Has(csi.PluginCapability_Service_GROUP_CONTROLLER_SERVICE) {
-		t.Errorf("plugin capabilities %v", names(id.Plugin))
+		t.Errorf("plugin capabilities %v", capabilityNames(id.Plugin))
 	}
 	if !id.Controller.Has(csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME) || id.Controller.Has(csi.ControllerServiceCapability_RPC_CLONE_VOLUME) {
-		t.Errorf("controller capabilities %v", names(id.Controller))
+		t.Errorf("controller capabilities %v", capabilityNames(id.Controller))
 	}
 	want := []string{"Probe", "GetPluginInfo", "GetPluginCapabilities", "ControllerGetCapabilities"}
 	if diff := cmp.Diff(want, fake.called()); diff != "" {

@@ -17,11 +17,13 @@ type Config struct {
 	Timeout time.Duration
 	// Timeouts replace Timeout for some calls.
 	Timeouts Timeouts
-	// AwayLimit is how long Supervise waits for a lost driver. Zero means no limit.
+
+	// AwayLimit is how long Supervise waits for a disconnected driver. Zero means no limit.
 	AwayLimit time.Duration
 	// MayGiveUp is called each time that AwayLimit elapses without the driver. If it returns false,
 	// Supervise continues to wait. It must not block. If it is nil, Supervise gives up.
 	MayGiveUp func() bool
+
 	// Migrated reports whether the driver serves the migrated volumes of an in-tree plugin. Such a
 	// driver is probed a second time, and the metrics of its calls have the label "migrated".
 	Migrated func(driverName string) bool
@@ -30,12 +32,14 @@ type Config struct {
 	Node bool
 	// Metrics records the duration and the result of the calls.
 	Metrics *Metrics
+
 	// MayCall is called immediately before each CreateVolume, DeleteVolume and GetCapacity. If it
 	// returns an error, the call is not sent. With leader election, it checks that this process
 	// still holds the Lease. It must not block. If it is nil, all calls are allowed.
 	MayCall func() error
-	// AwaitCall blocks while MayCall would refuse a call that may be allowed soon. It returns an error
-	// if the call won't be allowed, or if ctx ends. If it is nil, refused calls return at once.
+	// AwaitCall blocks while MayCall refuses calls only temporarily, as when the renewal of the Lease
+	// is late. It returns an error if the refusal is final, or if ctx ends. If AwaitCall is nil, a
+	// refused call returns at once.
 	AwaitCall func(ctx context.Context) error
 	// Intercept wraps all calls. The errors that it sees have had their secrets removed.
 	Intercept grpc.UnaryClientInterceptor
@@ -67,8 +71,8 @@ type Driver struct {
 	link *link
 	// reconnected is closed when a lost driver is back. It is nil while the driver is connected.
 	reconnected chan struct{}
-	// wait describes the wait for the driver after the latest loss.
-	wait *waitReporter
+	// reporter knows when the driver was last lost, and why reconnecting has failed since then.
+	reporter *waitReporter
 	// onReconnect has the functions that OnReconnect has registered.
 	onReconnect []func()
 }
@@ -76,7 +80,7 @@ type Driver struct {
 // Identity returns the identity of the driver, which never changes.
 func (d *Driver) Identity() Identity { return d.identity }
 
-// Close closes the connection when no call is in flight. Supervise must have returned.
+// Close closes the connection as soon as no call is in flight. Supervise must have returned.
 func (d *Driver) Close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -28,14 +28,14 @@ type exchange struct {
 	sent atomic.Bool
 	// garbled is set if a response message cannot be decoded.
 	garbled atomic.Bool
-	// trailers is set once the gRPC trailers have arrived, which contain the driver's status.
-	trailers atomic.Bool
+	// gotTrailers is set once the gRPC trailers have arrived, which contain the driver's status.
+	gotTrailers atomic.Bool
 }
 
 type exchangeKey struct{}
 
-// recorded returns a context for a call that e records.
-func (e *exchange) recorded(ctx context.Context) context.Context {
+// attachTo returns a context that carries e. A call that is made with this context is recorded in e.
+func (e *exchange) attachTo(ctx context.Context) context.Context {
 	return context.WithValue(ctx, exchangeKey{}, e)
 }
 
@@ -45,8 +45,10 @@ func exchangeOf(ctx context.Context) *exchange {
 	return e
 }
 
-// origin classifies the error of the call that was made with ctx, as Driver.CreateVolume describes.
-func (e *exchange) origin(ctx context.Context, err error) error {
+// classifyError adds to the error of a call what became of the request: it wasn't sent, it got no
+// response, or its response was unreadable. An error that the driver sent in time is returned
+// unchanged. ctx is the context of the call. Driver.CreateVolume lists the results.
+func (e *exchange) classifyError(ctx context.Context, err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -56,8 +58,8 @@ func (e *exchange) origin(ctx context.Context, err error) error {
 		return outcome.With(outcome.Unchanged, err)
 	case e.unreadable(err):
 		return outcome.With(outcome.Background, err) // The driver has probably succeeded.
-	case !e.trailers.Load():
-		return outcome.WithoutAnswer(err)
+	case !e.gotTrailers.Load():
+		return outcome.WithoutAnswer(err) // The call ended before the driver sent its status.
 	case expired(ctx):
 		// The driver has our deadline too, and may report its expiry with any code while its
 		// backend continues to work. So this error doesn't show that the work has ended.
@@ -69,14 +71,14 @@ func (e *exchange) origin(ctx context.Context, err error) error {
 	}
 }
 
-// unreadable reports whether err means that gRPC has rejected the driver's response: it is garbled
-// or too large, or the status OK came with no message or with several. Except for a garbled
-// response, these cases can only be recognized by the text of the error.
+// unreadable reports whether err means that gRPC has rejected the driver's response. gRPC rejects a
+// response that can't be decoded, that is too large, or that has the status OK but not exactly one
+// message (a "cardinality violation"). Only the text of the error reveals the last two cases.
 func (e *exchange) unreadable(err error) bool {
 	text := status.Convert(err).Message()
-	// The driver's own status could have this text too, but it would have come in the trailers.
-	// receiveWindow keeps the trailers of an oversized response from arriving first.
-	tooLarge := !e.trailers.Load() && strings.Contains(text, "larger than max")
+	// An error from the driver could contain the same text, but would arrive in the trailers. The
+	// trailers of an oversized response can't have arrived yet (see receiveWindow).
+	tooLarge := !e.gotTrailers.Load() && strings.Contains(text, "larger than max")
 	return e.garbled.Load() || tooLarge || strings.HasPrefix(text, "cardinality violation")
 }
 
@@ -93,8 +95,8 @@ func expired(ctx context.Context) bool {
 // recorder is the stats.Handler that fills in the exchange of each call.
 type recorder struct{}
 
-// HandleRPC notes the request and the trailers. It is called concurrently. If a call gets trailers,
-// it returns only after HandleRPC has seen them.
+// HandleRPC notes when the request is sent and when the trailers arrive. gRPC calls it concurrently.
+// If a CSI call gets trailers, gRPC passes them to HandleRPC before that call returns.
 func (recorder) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	e := exchangeOf(ctx)
 	if e == nil {
@@ -104,7 +106,7 @@ func (recorder) HandleRPC(ctx context.Context, event stats.RPCStats) {
 	case *stats.OutPayload:
 		e.sent.Store(true)
 	case *stats.InTrailer:
-		e.trailers.Store(true)
+		e.gotTrailers.Store(true)
 	}
 }
 
@@ -117,16 +119,17 @@ func (recorder) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Conte
 // HandleConn does nothing.
 func (recorder) HandleConn(context.Context, stats.ConnStats) {}
 
-// recordedReply is a response to decode. The codec records in the exchange if that fails.
+// recordedReply wraps the message into which a response is decoded. The codec gets no context, so
+// this is how it finds the exchange in which to record a decoding failure.
 type recordedReply struct {
 	reply    any
 	exchange *exchange
 }
 
-// permit is the interceptor that calls mayCall. It must be the last one, so that the check comes
-// immediately before the request is sent. It also passes the exchange to the codec. Tests compare
-// its log lines with the calls that the driver received.
-func permit(
+// checkMayCall is the gRPC interceptor that refuses a call if mayCall returns an error. It must be
+// the last interceptor, so that the check comes immediately before the request is sent. It also
+// wraps the reply in a recordedReply.
+func checkMayCall(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
 ) error {
@@ -137,6 +140,7 @@ func permit(
 				e.refused.Store(true)
 				return status.Errorf(codes.Unavailable, "the call to the CSI driver was not sent: %v", err)
 			}
+			// Tests compare these log lines with the calls that the driver received.
 			klog.FromContext(ctx).V(6).Info("The call may be sent", "method", method)
 		}
 	}

@@ -28,25 +28,28 @@ type Identity struct {
 	Node *csi.NodeGetInfoResponse
 }
 
-// difference returns an error that describes what has changed, or nil if nothing has.
-func difference(before, now Identity) error {
+// checkUnchanged compares the identity of a restarted driver with the original one. It returns an
+// error that lists the differences, or nil if there are none.
+func checkUnchanged(original, current Identity) error {
 	var changes []string
-	if before.Name != now.Name {
-		changes = append(changes, fmt.Sprintf("its name was %q and is %q", before.Name, now.Name))
+	if original.Name != current.Name {
+		changes = append(changes, fmt.Sprintf("its name was %q and is %q", original.Name, current.Name))
 	}
-	if !before.Plugin.Equal(now.Plugin) {
+	if !original.Plugin.Equal(current.Plugin) {
 		changes = append(changes, fmt.Sprintf("its plugin capabilities were %v and are %v",
-			names(before.Plugin), names(now.Plugin)))
+			capabilityNames(original.Plugin), capabilityNames(current.Plugin)))
 	}
-	if !before.Controller.Equal(now.Controller) {
+	if !original.Controller.Equal(current.Controller) {
 		changes = append(changes, fmt.Sprintf("its controller capabilities were %v and are %v",
-			names(before.Controller), names(now.Controller)))
+			capabilityNames(original.Controller), capabilityNames(current.Controller)))
 	}
+
 	// The node's ID isn't compared, because it isn't used and some drivers change it at each start.
-	was := before.Node.GetAccessibleTopology()
-	is := now.Node.GetAccessibleTopology()
-	if !proto.Equal(was, is) {
-		changes = append(changes, fmt.Sprintf("the topology of its node was %s and is %s", segmentsOf(was), segmentsOf(is)))
+	oldTopology := original.Node.GetAccessibleTopology()
+	newTopology := current.Node.GetAccessibleTopology()
+	if !proto.Equal(oldTopology, newTopology) {
+		changes = append(changes, fmt.Sprintf("the topology of its node was %s and is %s",
+			segmentsOf(oldTopology), segmentsOf(newTopology)))
 	}
 
 	if len(changes) == 0 {
@@ -63,8 +66,8 @@ func segmentsOf(t *csi.Topology) string {
 	return fmt.Sprint(t.GetSegments())
 }
 
-// names returns the names of the capabilities in the order of the CSI specification.
-func names[C interface {
+// capabilityNames returns the names of the capabilities in the order of the CSI specification.
+func capabilityNames[C interface {
 	~int32
 	fmt.Stringer
 }](set sets.Set[C]) []string {
@@ -75,6 +78,7 @@ func names[C interface {
 	return list
 }
 
+// pluginSet returns the service capabilities in resp. Other kinds appear as UNKNOWN, and are left out.
 func pluginSet(resp *csi.GetPluginCapabilitiesResponse) PluginSet {
 	set := PluginSet{}
 	for _, c := range resp.GetCapabilities() {

@@ -18,13 +18,13 @@ import (
 const (
 	// handshakeTimeout is the timeout of the HTTP/2 handshake.
 	handshakeTimeout = 20 * time.Second
-	// lossGrace is how long the state of the connection may lag behind the error of a call.
+	// lossGrace is how long gRPC may take to report a lost connection after a call has failed on it.
 	lossGrace = 100 * time.Millisecond
 	// maxResponse is the maximum size of a response. It equals gRPC's default.
 	maxResponse = 4 << 20
-	// receiveWindow is the HTTP/2 flow control window. It must be smaller than maxResponse and must
-	// not grow, so that the trailers of an oversized response don't arrive before gRPC has rejected
-	// it. exchange.unreadable relies on that order.
+	// receiveWindow is the HTTP/2 flow control window. It must stay smaller than maxResponse. gRPC
+	// then rejects an oversized response before the response's trailers can arrive, and
+	// exchange.unreadable relies on that order.
 	receiveWindow = 64 << 10
 )
 
@@ -45,11 +45,12 @@ type link struct {
 
 	mu            sync.Mutex // guards the fields below
 	callsInFlight int
-	// retired means that no new call may start, and that the last one closes the connection.
+	// retired means that no new call may start. The last call in flight closes the connection.
 	retired bool
 }
 
-// socket is a net.Conn with a channel that is closed before the calls on the connection fail.
+// socket is a net.Conn that signals when it is closed. The channel is closed before the calls on the
+// connection fail, whereas the state of the gRPC connection may change only later.
 type socket struct {
 	net.Conn
 
@@ -63,28 +64,28 @@ func (s *socket) Close() error {
 	return s.Conn.Close()
 }
 
-// newLink returns a gRPC connection over raw after the handshake. It closes raw if it fails.
+// newLink sets up a gRPC connection over raw, including the handshake. If that fails, it closes raw.
 func newLink(ctx context.Context, raw net.Conn, interceptors ...grpc.UnaryClientInterceptor) (*link, error) {
 	sock := &socket{Conn: raw, closed: make(chan struct{})}
 	// gRPC's dialer gets the socket only once, which is what prevents a reconnection.
-	unused := make(chan net.Conn, 1)
-	unused <- sock
+	unusedSocket := make(chan net.Conn, 1)
+	unusedSocket <- sock
 	conn, err := grpc.NewClient("passthrough:///csi",
 		grpc.WithAuthority("localhost"),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithIdleTimeout(0),
+		grpc.WithIdleTimeout(0), // Never close an idle connection, because it can't be reopened.
 		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(newCodec()), grpc.MaxCallRecvMsgSize(maxResponse)),
 		grpc.WithStaticStreamWindowSize(receiveWindow),
 		grpc.WithStatsHandler(recorder{}),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
 			select {
-			case c := <-unused:
+			case c := <-unusedSocket:
 				return c, nil
 			default:
 				return nil, errLost
 			}
 		}),
-		grpc.WithChainUnaryInterceptor(append(interceptors, permit)...),
+		grpc.WithChainUnaryInterceptor(append(interceptors, checkMayCall)...),
 	)
 	if err != nil {
 		return nil, errors.Join(err, sock.Close())
@@ -144,8 +145,9 @@ func (l *link) awaitLoss(ctx context.Context) bool {
 	return true
 }
 
-// lostBy reports whether the call that returned err failed because the connection was lost.
-func (l *link) lostBy(ctx context.Context, err error) bool {
+// confirmLoss returns true if the call that returned err failed because the connection was lost. The
+// driver can return Unavailable too, so confirmLoss waits up to lossGrace for gRPC to report the loss.
+func (l *link) confirmLoss(ctx context.Context, err error) bool {
 	if status.Code(err) != codes.Unavailable {
 		return false
 	}
@@ -154,7 +156,8 @@ func (l *link) lostBy(ctx context.Context, err error) bool {
 	return l.awaitLoss(ctx)
 }
 
-// acquire reports whether the connection is usable. If so, the caller must release it after its call.
+// acquire counts a new call as in flight, or returns false if the connection is no longer usable.
+// After a successful acquire, the caller must call release when its call has ended.
 func (l *link) acquire() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -168,22 +171,22 @@ func (l *link) acquire() bool {
 func (l *link) release() {
 	l.mu.Lock()
 	l.callsInFlight--
-	last := l.retired && l.callsInFlight == 0
+	wasLastCall := l.retired && l.callsInFlight == 0
 	l.mu.Unlock()
-	if last {
+	if wasLastCall {
 		l.close()
 	}
 }
 
-// retire closes the connection as soon as no call is in flight, because a driver that stops
-// gracefully still responds to those calls.
+// retire refuses new calls, and closes the connection as soon as no call is in flight. It lets those
+// calls finish, because a driver that stops gracefully still responds to them.
 func (l *link) retire() {
 	l.mu.Lock()
-	first := !l.retired
+	newlyRetired := !l.retired
 	l.retired = true
 	idle := l.callsInFlight == 0
 	l.mu.Unlock()
-	if first && idle {
+	if newlyRetired && idle {
 		l.close()
 	}
 }

@@ -12,27 +12,32 @@ import (
 	"k8s.io/component-base/metrics"
 )
 
-// maxHeld limits the samples of CSI calls that are held back until the driver's name, a label of the
-// metrics, is known. It is enough for 15 minutes of Probe calls.
+// maxHeld limits how many samples Metrics holds back while the driver's name is unknown. It is
+// enough for 15 minutes of Probe calls.
 const maxHeld = 1000
 
 // unknownDriver is the value of the label driver_name until the name is known, as in csi-lib-utils.
 const unknownDriver = "unknown-driver"
 
-// Metrics has the histogram csi_sidecar_operations_seconds of CSI calls, and the gauge
-// driver_connected, which is 1 while Driver.Gate doesn't block. For a driver with migrated in-tree
-// volumes, the histogram has one more label, so samples from before its name is known are dropped.
-// A Metrics serves one call of Connect, and is safe for concurrent use. A nil Metrics records nothing.
+// Metrics exports two Prometheus metrics about the CSI driver:
+//   - csi_sidecar_operations_seconds is a histogram of the duration of CSI calls.
+//   - driver_connected is 1 while the driver is connected and ready.
+//
+// Both have the driver's name as a label. The sidecar learns that name only after its first calls,
+// so Metrics holds back the samples of those calls until then.
+//
+// A Metrics serves one call of Connect, and is safe for concurrent use. A nil one records nothing.
 type Metrics struct {
 	registry  metrics.KubeRegistry
 	connected *prometheus.GaugeVec
 
 	mu         sync.Mutex // guards the fields below
 	driverName string
-	// plain records the calls for ordinary volumes. It is nil until the driver's name is known.
-	plain csimetrics.CSIMetricsManager
-	// migrated records the calls for migrated volumes. It is set together with plain.
-	migrated csimetrics.CSIMetricsManager
+	// ordinaryCalls records all calls except those for volumes that were migrated from an in-tree
+	// plugin. It is nil until the driver's name is known.
+	ordinaryCalls csimetrics.CSIMetricsManager
+	// migratedCalls records the calls for migrated volumes. It is set together with ordinaryCalls.
+	migratedCalls csimetrics.CSIMetricsManager
 	// held has the samples that wait for the driver's name.
 	held []sample
 }
@@ -64,6 +69,7 @@ func (m *Metrics) setConnected(connected bool) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	value := 0.0
 	if connected {
 		value = 1
@@ -84,15 +90,15 @@ func WithMigrated(ctx context.Context, migrated bool) context.Context {
 	return context.WithValue(ctx, migratedKey{}, migrated)
 }
 
-// setDriver sets the label driver_name of all samples, and adds the label "migrated" if migrated is
-// true. Only the first call has an effect.
-func (m *Metrics) setDriver(name string, migrated bool) {
+// setDriver creates the histogram once the driver's name is known. If the driver replaces an in-tree
+// plugin, the histogram also gets the label "migrated". Only the first call has an effect.
+func (m *Metrics) setDriver(name string, replacesInTree bool) {
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.plain != nil {
+	if m.ordinaryCalls != nil {
 		return
 	}
 
@@ -102,29 +108,32 @@ func (m *Metrics) setDriver(name string, migrated bool) {
 	options := []csimetrics.MetricsManagerOption{
 		csimetrics.WithProcessStartTime(false), csimetrics.WithCustomRegistry(m.registry),
 	}
-	if !migrated {
-		m.plain = csimetrics.NewCSIMetricsManagerWithOptions(name, options...)
-		m.migrated = m.plain
+
+	if !replacesInTree {
+		m.ordinaryCalls = csimetrics.NewCSIMetricsManagerWithOptions(name, options...)
+		m.migratedCalls = m.ordinaryCalls
 		for _, s := range held {
-			m.plain.RecordMetrics(s.method, s.err, s.duration)
+			m.ordinaryCalls.RecordMetrics(s.method, s.err, s.duration)
 		}
 		return
 	}
 
+	// The held samples are dropped here. external-provisioner doesn't export them either, because it
+	// starts a new histogram when it adds the label.
 	manager := csimetrics.NewCSIMetricsManagerWithOptions(name, append(options, csimetrics.WithMigration())...)
-	m.plain = withMigratedLabel(manager, false)
-	m.migrated = withMigratedLabel(manager, true)
+	m.ordinaryCalls = withMigratedLabel(manager, false)
+	m.migratedCalls = withMigratedLabel(manager, true)
 }
 
-func withMigratedLabel(manager csimetrics.CSIMetricsManager, migrated bool) csimetrics.CSIMetricsManager {
-	labelled, err := manager.WithLabelValues(map[string]string{csimetrics.LabelMigrated: strconv.FormatBool(migrated)})
+func withMigratedLabel(manager csimetrics.CSIMetricsManager, value bool) csimetrics.CSIMetricsManager {
+	labelled, err := manager.WithLabelValues(map[string]string{csimetrics.LabelMigrated: strconv.FormatBool(value)})
 	if err != nil {
 		return manager // This can't happen, because WithMigration has declared the label.
 	}
 	return labelled
 }
 
-// intercept records the call, unless Config.MayCall refused it.
+// intercept is the gRPC interceptor that measures each CSI call.
 func (m *Metrics) intercept(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
@@ -132,26 +141,29 @@ func (m *Metrics) intercept(
 	begin := time.Now()
 	err := invoker(ctx, method, req, reply, cc, opts...)
 	if e := exchangeOf(ctx); e != nil && e.refused.Load() {
-		return err
+		return err // Config.MayCall refused the call, so the driver never saw it.
 	}
-	migrated, _ := ctx.Value(migratedKey{}).(bool)
-	m.observe(sample{method, err, time.Since(begin)}, migrated)
+
+	isMigratedVolume, _ := ctx.Value(migratedKey{}).(bool)
+	m.observe(sample{method, err, time.Since(begin)}, isMigratedVolume)
 	return err
 }
 
-func (m *Metrics) observe(s sample, migrated bool) {
+// observe records a sample, or holds it back if the driver's name is still unknown.
+func (m *Metrics) observe(s sample, isMigratedVolume bool) {
 	if m == nil {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	switch {
-	case m.plain == nil && len(m.held) < maxHeld:
+	case m.ordinaryCalls == nil && len(m.held) < maxHeld:
 		m.held = append(m.held, s)
-	case m.plain == nil: // The sample is dropped, because too many are held already.
-	case migrated:
-		m.migrated.RecordMetrics(s.method, s.err, s.duration)
+	case m.ordinaryCalls == nil: // The sample is dropped, because too many are held already.
+	case isMigratedVolume:
+		m.migratedCalls.RecordMetrics(s.method, s.err, s.duration)
 	default:
-		m.plain.RecordMetrics(s.method, s.err, s.duration)
+		m.ordinaryCalls.RecordMetrics(s.method, s.err, s.duration)
 	}
 }

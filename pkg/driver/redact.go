@@ -21,38 +21,39 @@ import (
 )
 
 // logCalls is the gRPC interceptor that logs the request and response of a CSI call at verbosity 5.
-// It removes the request's secrets from both, and from the error that it returns at any verbosity,
-// because a driver may quote a secret anywhere.
+// A driver may quote a secret of the request anywhere. So logCalls removes those secrets from the
+// logged messages and, at any verbosity, from the error that it returns.
 func logCalls(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
 ) error {
 	logger := klog.FromContext(ctx).V(5)
 	if logger.Enabled() {
-		logger.Info("GRPC call", "method", method, "request", visible(readable(req), secretsOf(req)))
+		logger.Info("GRPC call", "method", method, "request", formatForLog(decodeRequirements(req), secretsOf(req)))
 	}
 	err := invoker(ctx, method, req, reply, cc, opts...)
 	if err != nil {
 		err = redactError(err, secretsOf(req))
 	}
 	if logger.Enabled() {
-		logger.Info("GRPC response", "method", method, "response", visible(reply, secretsOf(req)), "err", err)
+		logger.Info("GRPC response", "method", method, "response", formatForLog(reply, secretsOf(req)), "err", err)
 	}
 	return err
 }
 
-// visible returns the message as a line of JSON without secrets.
-func visible(message any, hidden secrets) string {
-	return hidden.redact(protosanitizer.StripSecrets(message).String())
+// formatForLog returns the message as a line of JSON without secrets.
+func formatForLog(message any, toRemove secrets) string {
+	return toRemove.redact(protosanitizer.StripSecrets(message).String())
 }
 
-// readable returns the request with its accessibility requirements decoded. If package topology has
-// encoded them in advance, they would otherwise be missing from the log.
-func readable(req any) any {
+// decodeRequirements returns the request with its accessibility requirements decoded. Package
+// topology may have encoded them in advance, and in that form they would be missing from the log.
+func decodeRequirements(req any) any {
 	create, ok := req.(*csi.CreateVolumeRequest)
 	if !ok || len(create.GetAccessibilityRequirements().ProtoReflect().GetUnknown()) == 0 {
 		return req
 	}
+
 	encoded, err := proto.Marshal(create)
 	if err != nil {
 		return req
@@ -66,31 +67,32 @@ func readable(req any) any {
 
 // redactError removes secrets from the message of err. If the request had secrets, it also drops
 // the details of the gRPC status, which nothing uses.
-func redactError(err error, hidden secrets) error {
-	if err == nil || len(hidden) == 0 {
+func redactError(err error, toRemove secrets) error {
+	if err == nil || len(toRemove) == 0 {
 		return err
 	}
 	s := status.Convert(err)
-	text := hidden.redact(err.Error())
+	text := toRemove.redact(err.Error())
 	if text == err.Error() && len(s.Proto().GetDetails()) == 0 {
 		return err
 	}
-	return status.Error(s.Code(), hidden.redact(s.Message()))
+	return status.Error(s.Code(), toRemove.redact(s.Message()))
 }
 
 const (
 	stripped = "***stripped***"
-	// minSecret is the minimum length of a value that is replaced. Replacing each "1" or "no" would
-	// make errors unreadable.
-	minSecret = 4
-	// minPart is the minimum length at which a line or a JSON string of a value is replaced on its
-	// own, and at which the base64 form of a text is replaced.
-	minPart = 8
-	// maxDecoded is the maximum number of nested escapes that are decoded.
-	maxDecoded = 3
+	// minSecretLength is the length below which the value of a secret is not replaced. Replacing
+	// each "1" or "no" would make errors unreadable.
+	minSecretLength = 4
+	// minPartLength is the length below which a part of a secret, such as one line, is not searched
+	// for separately. The same minimum applies to the search for base64 encodings.
+	minPartLength = 8
+	// maxEscapeDepth is the maximum number of nested escapes that are decoded.
+	maxEscapeDepth = 3
 )
 
-// secretHolder must match each request with secrets, or those would reach logs and events.
+// secretHolder is a CSI request with secrets. If such a request didn't implement this interface, its
+// secrets could reach logs and events.
 type secretHolder interface{ GetSecrets() map[string]string }
 
 var (
@@ -101,8 +103,8 @@ var (
 // secrets are byte sequences to remove from texts.
 type secrets [][]byte
 
-// secretsOf returns the forms in which a driver might quote the secrets of req: their values, the
-// lines and JSON strings within those, and the URL and base64 encodings of all these.
+// secretsOf returns the forms in which a driver might quote the secrets of req. The forms are each
+// whole value, each line and JSON string within a value, and their URL and base64 encodings.
 func secretsOf(req any) secrets {
 	holder, ok := req.(secretHolder)
 	if !ok {
@@ -112,12 +114,12 @@ func secretsOf(req any) secrets {
 	for _, value := range holder.GetSecrets() {
 		// Values from files end with a newline, which drivers trim.
 		trimmed := strings.TrimSpace(value)
-		if len(trimmed) < minSecret {
+		if len(trimmed) < minSecretLength {
 			continue
 		}
 		all = append(all, withURLForms(trimmed)...)
 		for _, part := range append(partsOf(trimmed), trimmed) {
-			if len(part) >= minPart {
+			if len(part) >= minPartLength {
 				all = append(append(all, withURLForms(part)...), base64Of(part)...)
 			}
 		}
@@ -125,8 +127,9 @@ func secretsOf(req any) secrets {
 	return all
 }
 
-// withURLForms returns the text, and its spellings in the query and path of a URL. Decoding alone would
-// miss those after a broken escape such as "%4", which would absorb their first characters.
+// withURLForms returns the text itself, and the text as escaped in the path and the query of a URL.
+// redact also decodes URLs, but that isn't enough: if a broken escape such as "%4" precedes the
+// secret, decoding takes the secret's first character for the rest of that escape.
 func withURLForms(text string) [][]byte {
 	var forms [][]byte
 	for _, form := range slices.Compact([]string{text, url.PathEscape(text), url.QueryEscape(text)}) {
@@ -170,15 +173,17 @@ func stringsIn(document any) []string {
 	return all
 }
 
-// base64Of returns the ways in which part can appear in the base64 encoding of a longer text. There
-// is one for each of the three alignments of part, in each of the two alphabets.
+// base64Of returns the ways in which part can appear in the base64 encoding of a longer text. Base64
+// encodes groups of three bytes, and part can begin at any offset in a group. So there are three
+// forms for each of the two alphabets.
 func base64Of(part string) [][]byte {
 	var all [][]byte
 	for offset := range 3 {
 		bits := 8 * (offset + len(part))
 		for _, encoding := range []*base64.Encoding{base64.RawStdEncoding, base64.RawURLEncoding} {
 			text := encoding.EncodeToString(append(make([]byte, offset), part...))
-			// A character encodes six bits. Leave out those that also depend on the adjacent bytes.
+			// A character encodes six bits. Leave out the first and last characters if they also
+			// depend on the bytes around part.
 			all = append(all, []byte(text[(8*offset+5)/6:bits/6]))
 		}
 	}
@@ -192,10 +197,10 @@ type span struct {
 }
 
 // redact replaces the secrets in text, even where they are escaped as in Go, C, JSON or a URL, up
-// to maxDecoded levels deep.
+// to maxEscapeDepth levels deep.
 func (s secrets) redact(text string) string {
 	var found []span
-	notDecoded(text).each(maxDecoded, func(form decoded) {
+	notDecoded(text).visitDecodings(maxEscapeDepth, func(form decodedText) {
 		for _, secret := range s {
 			found = append(found, form.find(secret)...)
 		}
@@ -217,15 +222,16 @@ func (s secrets) redact(text string) string {
 	return out.String()
 }
 
-// decoded is a text in which some escapes have been decoded.
-type decoded struct {
+// decodedText is a text in which some escapes have been decoded. It remembers where each byte came
+// from, so that a secret that is found in the decoded text can be replaced in the original.
+type decodedText struct {
 	text []byte
-	// offsets has the position in the original text of each byte of text, and of its end.
+	// offsets[i] is the position of text[i] in the original. A last entry marks the end.
 	offsets []int32
 }
 
 // find returns where the original text contains the secret.
-func (d decoded) find(secret []byte) []span {
+func (d decodedText) find(secret []byte) []span {
 	var found []span
 	for at := 0; ; at++ {
 		next := bytes.Index(d.text[at:], secret)
@@ -237,40 +243,40 @@ func (d decoded) find(secret []byte) []span {
 	}
 }
 
-func notDecoded(text string) decoded {
-	plain := decoded{text: []byte(text), offsets: make([]int32, len(text)+1)}
+func notDecoded(text string) decodedText {
+	plain := decodedText{text: []byte(text), offsets: make([]int32, len(text)+1)}
 	for i := range plain.offsets {
 		plain.offsets[i] = int32(i)
 	}
 	return plain
 }
 
-// each calls visit with the text and with all results of decoding it up to depth times. It keeps at
-// most depth results in memory.
-func (d decoded) each(depth int, visit func(decoded)) {
+// visitDecodings calls visit with d, and with each text that results from up to depth rounds of
+// decoding. It works depth first, so it keeps at most depth results in memory.
+func (d decodedText) visitDecodings(depth int, visit func(decodedText)) {
 	visit(d)
 	if depth == 0 {
 		return
 	}
-	for _, way := range []struct {
-		mark   byte // Only a text with this byte is worth decoding.
-		decode unescape
-	}{{'\\', backslash}, {'%', percent}, {'+', query}} {
-		if bytes.IndexByte(d.text, way.mark) < 0 {
+	for _, escaping := range []struct {
+		mark        byte // Only a text with this byte is worth decoding.
+		unescapeOne unescape
+	}{{'\\', unescapeBackslash}, {'%', unescapeURLPath}, {'+', unescapeURLQuery}} {
+		if bytes.IndexByte(d.text, escaping.mark) < 0 {
 			continue
 		}
-		if further := d.decode(way.decode); !bytes.Equal(further.text, d.text) {
-			further.each(depth-1, visit)
+		if further := d.decode(escaping.unescapeOne); !bytes.Equal(further.text, d.text) {
+			further.visitDecodings(depth-1, visit)
 		}
 	}
 }
 
 // decode decodes all escapes of one kind.
-func (d decoded) decode(unescapeOne unescape) decoded {
-	next := decoded{text: make([]byte, 0, len(d.text)), offsets: make([]int32, 0, len(d.offsets))}
+func (d decodedText) decode(unescapeOne unescape) decodedText {
+	next := decodedText{text: make([]byte, 0, len(d.text)), offsets: make([]int32, 0, len(d.offsets))}
 	for at := 0; at < len(d.text); {
 		value, length := unescapeOne(d.text[at:])
-		if length == 0 {
+		if length == 0 { // No escape begins here, so copy one byte.
 			value = d.text[at : at+1]
 			length = 1
 		}
@@ -288,15 +294,16 @@ func (d decoded) decode(unescapeOne unescape) decoded {
 // the escape, which is zero if the text doesn't start with one.
 type unescape func(text []byte) (value []byte, length int)
 
-// maxEscape is the length of the longest escape: a surrogate pair in JSON.
-const maxEscape = 12
+// maxEscapeLength is the length of the longest escape: a surrogate pair in JSON.
+const maxEscapeLength = 12
 
-// backslash decodes the escapes of strings in Go, C and JSON.
-func backslash(text []byte) (value []byte, length int) {
-	escape := string(text[:min(len(text), maxEscape)])
+// unescapeBackslash decodes the escapes of strings in Go, C and JSON.
+func unescapeBackslash(text []byte) (value []byte, length int) {
+	escape := string(text[:min(len(text), maxEscapeLength)])
 	if strings.HasPrefix(escape, `\/`) { // Only JSON has this escape.
 		return []byte("/"), 2
 	}
+	// JSON writes a character above U+FFFF as a surrogate pair: two \uXXXX escapes of six bytes each.
 	if high, ok := hexAfter(`\u`, escape, 4); ok && utf16.IsSurrogate(high) {
 		if low, ok := hexAfter(`\u`, escape[6:], 4); ok {
 			return utf8.AppendRune(nil, utf16.DecodeRune(high, low)), 12
@@ -304,6 +311,7 @@ func backslash(text []byte) (value []byte, length int) {
 		return utf8.AppendRune(nil, high), 6
 	}
 
+	// UnquoteChar accepts \" only within double quotes and \' only within single quotes, so try both.
 	for _, quote := range []byte{'"', '\''} {
 		char, multibyte, rest, err := strconv.UnquoteChar(escape, quote)
 		switch {
@@ -317,23 +325,23 @@ func backslash(text []byte) (value []byte, length int) {
 	return nil, 0
 }
 
-// percent decodes escapes in the path of a URL.
-func percent(text []byte) (value []byte, length int) {
+// unescapeURLPath decodes escapes in the path of a URL.
+func unescapeURLPath(text []byte) (value []byte, length int) {
 	if char, ok := hexAfter("%", string(text[:min(len(text), 3)]), 2); ok {
 		return []byte{byte(char)}, 3 //nolint:gosec // Two hex digits fit in a byte.
 	}
 	return nil, 0
 }
 
-// query decodes escapes in the query of a URL.
-func query(text []byte) (value []byte, length int) {
+// unescapeURLQuery decodes escapes in the query of a URL.
+func unescapeURLQuery(text []byte) (value []byte, length int) {
 	if text[0] == '+' {
 		return []byte{' '}, 1
 	}
-	return percent(text)
+	return unescapeURLPath(text)
 }
 
-// hexAfter returns the hexadecimal number after a prefix.
+// hexAfter returns the hexadecimal number that follows prefix at the start of text, if there is one.
 func hexAfter(prefix, text string, digits int) (rune, bool) {
 	number, ok := strings.CutPrefix(text, prefix)
 	if !ok || len(number) < digits {

@@ -200,7 +200,7 @@ func TestRedactEncodedSecrets(t *testing.T) {
 		"a protobuf in text": func(s string) string { return withSecret(s).String() },
 		"an answer in the log": func(s string) string {
 			reply := &csi.CreateVolumeResponse{Volume: &csi.Volume{VolumeId: "v", VolumeContext: map[string]string{"echo": strconv.Quote(s)}}}
-			return visible(reply, secretsOf(withSecret(s)))
+			return formatForLog(reply, secretsOf(withSecret(s)))
 		},
 	}
 	for name, value := range values {

@@ -23,11 +23,11 @@ func (d *Driver) Away() (since time.Time, why error) {
 	if d.reconnected == nil {
 		return time.Time{}, nil
 	}
-	return d.wait.began, d.wait.latest()
+	return d.reporter.began, d.reporter.latestReason()
 }
 
-// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. It is part of
-// the controllers' loop.Config.Gate, so that their workers pause while the driver is away.
+// Gate blocks until the driver is connected. If ctx ends first, it returns the cause. The controllers
+// call Gate before they start new work, so their workers pause while the driver is disconnected.
 func (d *Driver) Gate(ctx context.Context) error {
 	for {
 		d.mu.Lock()
@@ -52,11 +52,13 @@ func (d *Driver) OnReconnect(f func()) {
 	d.onReconnect = append(d.onReconnect, f)
 }
 
-// Supervise reconnects whenever the connection is lost. Gate blocks until the driver is ready again
-// with the same identity. Supervise returns nil when ctx ends, which does not cancel any calls. It
-// returns an error if the identity has changed, after a permanent error, and when it gives up after
-// Config.AwayLimit. Gate then continues to block.
+// Supervise reconnects whenever the connection is lost. Gate blocks meanwhile, until the driver is
+// ready again and has the same identity. When ctx ends, Supervise returns nil and cancels no calls.
+//
+// Supervise returns an error if the driver's identity has changed, if reconnecting fails with a
+// permanent error, or if it gives up after Config.AwayLimit. Gate then continues to block.
 func (d *Driver) Supervise(ctx context.Context) error {
+	// Only this goroutine replaces d.link, so it may read the field without d.mu.
 	for d.link.awaitLoss(ctx) {
 		if err := d.reconnect(ctx); err != nil {
 			if ctx.Err() != nil {
@@ -73,25 +75,26 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	logger := klog.FromContext(ctx)
 	logger.Error(nil, "Lost the connection to the CSI driver, waiting for it to return",
 		"driver", d.identity.Name, "address", d.cfg.Address)
-	wait := newWaitReporter(d.cfg.Address)
+	reporter := newWaitReporter(d.cfg.Address)
+
 	d.mu.Lock()
-	d.reconnected = make(chan struct{})
-	d.wait = wait
+	d.reconnected = make(chan struct{}) // Gate blocks from now on.
+	d.reporter = reporter
 	d.link.retire()
 	d.mu.Unlock()
 	d.cfg.Metrics.setConnected(false)
 
-	limited, giveUp := context.WithCancelCause(ctx)
+	waitCtx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	if d.cfg.AwayLimit > 0 {
-		go d.enforceAwayLimit(limited, giveUp)
+		go d.enforceAwayLimit(waitCtx, giveUp)
 	}
-	l, identity, err := d.establish(limited, wait)
+	restored, identity, err := d.establish(waitCtx, reporter)
 	if err != nil {
 		return err
 	}
-	if err := difference(d.identity, identity); err != nil {
-		l.retire()
+	if err := checkUnchanged(d.identity, identity); err != nil {
+		restored.retire()
 		return fmt.Errorf("the CSI driver at %q came back changed: %w", d.cfg.Address, err)
 	}
 
@@ -101,17 +104,19 @@ func (d *Driver) reconnect(ctx context.Context) error {
 	for _, notify := range listeners {
 		notify()
 	}
+
 	d.mu.Lock()
-	d.link = l
-	close(d.reconnected)
+	d.link = restored
+	close(d.reconnected) // This unblocks Gate.
 	d.reconnected = nil
 	d.mu.Unlock()
 	d.cfg.Metrics.setConnected(true)
-	logger.Info("The CSI driver is back", "driver", identity.Name, "address", d.cfg.Address, "away", wait.waited())
+	logger.Info("The CSI driver is back", "driver", identity.Name, "address", d.cfg.Address, "away", reporter.waited())
 	return nil
 }
 
-// enforceAwayLimit asks Config.MayGiveUp after each Config.AwayLimit, and calls giveUp once it agrees.
+// enforceAwayLimit asks Config.MayGiveUp each time that Config.AwayLimit elapses. If the answer is
+// yes, it calls giveUp, which ends the wait for the driver.
 func (d *Driver) enforceAwayLimit(ctx context.Context, giveUp context.CancelCauseFunc) {
 	ticker := time.NewTicker(d.cfg.AwayLimit)
 	defer ticker.Stop()

@@ -25,23 +25,23 @@ var (
 const (
 	// reportInterval is the minimum time between two log lines about the same wait.
 	reportInterval = 10 * time.Second
-	// firstRedial and maxRedial bound the exponential backoff between attempts to connect.
-	firstRedial = 50 * time.Millisecond
-	maxRedial   = time.Second
+	// firstRedialDelay and maxRedialDelay bound the backoff between attempts to connect.
+	firstRedialDelay = 50 * time.Millisecond
+	maxRedialDelay   = time.Second
 )
 
-// waitReporter logs why the sidecar is still waiting for the driver, and keeps the latest reason.
+// waitReporter logs why the sidecar is still waiting for the CSI driver, and keeps the latest reason.
 type waitReporter struct {
-	address string
-	began   time.Time
-	log     rate.Sometimes
+	address  string
+	began    time.Time
+	logLimit rate.Sometimes
 
-	mu         sync.Mutex
+	mu         sync.Mutex // guards lastReason
 	lastReason error
 }
 
 func newWaitReporter(address string) *waitReporter {
-	return &waitReporter{address: address, began: time.Now(), log: rate.Sometimes{Interval: reportInterval}}
+	return &waitReporter{address: address, began: time.Now(), logLimit: rate.Sometimes{Interval: reportInterval}}
 }
 
 // report stores the reason of a failed attempt, and logs it at a limited rate.
@@ -49,7 +49,7 @@ func (w *waitReporter) report(ctx context.Context, reason error) {
 	w.mu.Lock()
 	w.lastReason = reason
 	w.mu.Unlock()
-	w.log.Do(func() {
+	w.logLimit.Do(func() {
 		klog.FromContext(ctx).Info("Waiting for the CSI driver",
 			"address", w.address, "waited", w.waited(), "reason", reason.Error(), "hint", hint(reason))
 	})
@@ -59,17 +59,17 @@ func (w *waitReporter) waited() time.Duration {
 	return time.Since(w.began).Round(time.Millisecond)
 }
 
-// ended returns the error of a wait that ended with ctx.
-func (w *waitReporter) ended(ctx context.Context) error {
+// abortedError returns the error for a wait that was given up because ctx has ended.
+func (w *waitReporter) abortedError(ctx context.Context) error {
 	err := fmt.Errorf("wait of %s for the CSI driver at %q: %w", w.waited(), w.address, context.Cause(ctx))
-	if reason := w.latest(); reason != nil {
+	if reason := w.latestReason(); reason != nil {
 		return fmt.Errorf("%w; last seen: %w", err, reason)
 	}
 	return err
 }
 
-// latest returns the last reason with its hint, or nil before the first. It is safe for concurrent use.
-func (w *waitReporter) latest() error {
+// latestReason returns why the last attempt failed, with a hint, or nil if none has failed yet.
+func (w *waitReporter) latestReason() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.lastReason == nil {
