@@ -27,9 +27,9 @@ var specs = map[featuregate.Feature]featuregate.FeatureSpec{
 	releaseOnExit:        {Default: false, PreRelease: featuregate.Alpha},
 }
 
-// Gates are the resolved feature gates. The zero value has all off; Resolve(nil) gives the defaults.
+// Gates are the resolved feature gates. In the zero value all are off. Resolve(nil) gives the defaults.
 type Gates struct {
-	// Topology makes the sidecar honor the driver's topology capability, which is otherwise ignored.
+	// Topology makes the sidecar honor the driver's topology capability.
 	Topology bool
 	// VolumeAttributesClass passes the parameters of a PVC's VolumeAttributesClass to the driver.
 	VolumeAttributesClass bool
@@ -41,29 +41,29 @@ type Gates struct {
 	ReleaseLeaderElectionOnExit bool
 }
 
-// Resolve applies the requested values to the defaults. It also returns notes for the log, sorted by
-// gate, about gates that are ignored or will be removed. It fails if a former gate that is now always
-// on is set to false, or if a gate is unknown, in which case the error lists the valid names.
+// Resolve applies the values of --feature-gates to the defaults. It also returns notes for the log,
+// sorted by gate, about gates that are ignored or will be removed. It fails if a gate is unknown, or
+// if a retired gate, whose feature is now always on, is set to false.
 func Resolve(requested map[string]bool) (Gates, []string, error) {
 	var (
-		notes   []string
-		unknown []string
-		errs    []error
-		ours    = map[string]bool{}
-		set     = featuregate.NewFeatureGate()
+		notes     []string
+		unknown   []string
+		errs      []error
+		ourValues = map[string]bool{}
+		registry  = featuregate.NewFeatureGate()
 	)
-	if err := set.Add(specs); err != nil {
+	if err := registry.Add(specs); err != nil {
 		return Gates{}, nil, fmt.Errorf("register feature gates: %w", err)
 	}
 
-	known := set.GetAll()
+	known := registry.GetAll()
 	for _, name := range slices.Sorted(maps.Keys(requested)) {
 		value := requested[name]
 		spec, isOurs := known[featuregate.Feature(name)]
 		behavior, isRetired := retired[name]
 		switch {
 		case isOurs:
-			ours[name] = value
+			ourValues[name] = value
 			if spec.PreRelease == featuregate.GA {
 				notes = append(notes,
 					fmt.Sprintf("feature gate %s is generally available and will be removed: setting it to %t still works",
@@ -85,18 +85,18 @@ func Resolve(requested map[string]bool) (Gates, []string, error) {
 	}
 
 	// The zero logger discards the warnings of the library, because the notes contain them.
-	if err := set.SetFromMapWithLogger(klog.Logger{}, ours); err != nil {
+	if err := registry.SetFromMapWithLogger(klog.Logger{}, ourValues); err != nil {
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
 		return Gates{}, notes, err
 	}
 	return Gates{
-		Topology:                       set.Enabled(topology),
-		VolumeAttributesClass:          set.Enabled(attributesClass),
-		VolumeAttributesClassSet:       set.ExplicitlySet(attributesClass),
-		CrossNamespaceVolumeDataSource: set.Enabled(crossNamespaceSource),
-		ReleaseLeaderElectionOnExit:    set.Enabled(releaseOnExit),
+		Topology:                       registry.Enabled(topology),
+		VolumeAttributesClass:          registry.Enabled(attributesClass),
+		VolumeAttributesClassSet:       registry.ExplicitlySet(attributesClass),
+		CrossNamespaceVolumeDataSource: registry.Enabled(crossNamespaceSource),
+		ReleaseLeaderElectionOnExit:    registry.Enabled(releaseOnExit),
 	}, notes, nil
 }
 
@@ -112,11 +112,11 @@ func Known() []string {
 
 // Help returns one line of usage text for each gate in Known.
 func Help() []string {
-	set := featuregate.NewFeatureGate()
-	if err := set.Add(specs); err != nil {
+	registry := featuregate.NewFeatureGate()
+	if err := registry.Add(specs); err != nil {
 		return nil
 	}
-	all := set.GetAll()
+	all := registry.GetAll()
 	var lines []string
 	for _, name := range Known() {
 		spec := all[featuregate.Feature(name)]
@@ -126,7 +126,7 @@ func Help() []string {
 	return lines
 }
 
-// retired maps each gate of an earlier release that is now always on to a description of its behavior.
+// retired describes the behavior of each feature that once had a gate and is now always on.
 var retired = map[string]string{
 	"HonorPVReclaimPolicy": "the reclaim policy of a PersistentVolume is always honored",
 }

@@ -14,22 +14,23 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Intercept is a gRPC client interceptor that traces CSI calls. If ctx has a span, it starts a
-// child span for the call, and sends its ID to the driver in the "traceparent" metadata. It must be
-// the outermost interceptor, so that it records the error that the caller gets.
+// Intercept is a gRPC client interceptor that traces CSI calls. If ctx has a span, Intercept starts a
+// child span for the call, and sends the child's ID to the driver in the "traceparent" metadata.
+// Intercept must be the outermost interceptor, so that it records the error that the caller gets.
 func (*Tracer) Intercept(
 	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
 ) error {
-	parent := current(ctx)
+	parent := currentSpan(ctx)
 	if parent == nil {
 		return invoker(ctx, method, req, reply, cc, opts...)
 	}
 
 	method = strings.TrimPrefix(method, "/")
-	ctx, span := start(ctx, parent.tracer, method, oteltrace.WithSpanKind(oteltrace.SpanKindClient),
+	ctx, span := startSpan(ctx, parent.tracer, method, oteltrace.WithSpanKind(oteltrace.SpanKindClient),
 		oteltrace.WithAttributes(semconv.RPCSystemNameGRPC, semconv.RPCMethod(method)))
 	defer span.End()
+
 	err := invoker(withTraceParent(ctx), "/"+method, req, reply, cc, opts...)
 	result := status.Convert(err)
 	//nolint:gosec // gRPC codes are at most 16.
@@ -59,11 +60,11 @@ type transport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
 func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	parent := current(req.Context())
+	parent := currentSpan(req.Context())
 	if parent == nil {
 		return t.next.RoundTrip(req)
 	}
-	_, span := start(req.Context(), parent.tracer, req.Method+" "+resource(req.URL.Path),
+	_, span := startSpan(req.Context(), parent.tracer, req.Method+" "+resource(req.URL.Path),
 		oteltrace.WithSpanKind(oteltrace.SpanKindClient),
 		oteltrace.WithAttributes(semconv.HTTPRequestMethodKey.String(req.Method), semconv.URLPath(req.URL.Path)))
 	defer span.End()
@@ -89,20 +90,21 @@ func (t transport) WrappedRoundTripper() http.RoundTripper { return t.next }
 //	/api/v1/namespaces/NS/RESOURCE/NAME
 //	/apis/GROUP/VERSION/RESOURCE/NAME
 func resource(path string) string {
-	words := strings.Split(strings.Trim(path, "/"), "/")
+	segments := strings.Split(strings.Trim(path, "/"), "/")
 	switch {
-	case words[0] == "api" && len(words) > 2:
-		words = words[2:]
-	case words[0] == "apis" && len(words) > 3:
-		words = words[3:]
+	case segments[0] == "api" && len(segments) > 2:
+		segments = segments[2:] // Drop api/VERSION.
+	case segments[0] == "apis" && len(segments) > 3:
+		segments = segments[3:] // Drop apis/GROUP/VERSION.
 	default:
 		return path
 	}
-	if words[0] == "namespaces" && len(words) > 2 {
-		words = words[2:]
+
+	if segments[0] == "namespaces" && len(segments) > 2 {
+		segments = segments[2:] // Drop namespaces/NS, unless the namespace itself is the object.
 	}
-	if len(words) > 2 {
-		return words[0] + "/" + words[2]
+	if len(segments) > 2 {
+		return segments[0] + "/" + segments[2] // The rest is RESOURCE/NAME/SUBRESOURCE.
 	}
-	return words[0]
+	return segments[0]
 }

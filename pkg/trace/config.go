@@ -44,8 +44,8 @@ func ParseEndpoint(text string) (Endpoint, error) {
 	}
 
 	host, port, err := net.SplitHostPort(target)
-	number, portErr := strconv.ParseUint(port, 10, 16)
-	if err != nil || host == "" || strings.ContainsAny(host, "/?#@ ") || portErr != nil || number == 0 {
+	portNumber, portErr := strconv.ParseUint(port, 10, 16)
+	if err != nil || host == "" || strings.ContainsAny(host, "/?#@ ") || portErr != nil || portNumber == 0 {
 		return Endpoint{}, fmt.Errorf("must be host:port, http://host:port or https://host:port, got %q", text)
 	}
 	return Endpoint{Target: target, TLS: strings.HasPrefix(text, "https:")}, nil
@@ -61,6 +61,7 @@ func ParseHeaders(text string) (map[string]string, error) {
 		}
 		key, value, found := strings.Cut(pair, "=")
 		key = strings.ToLower(strings.TrimSpace(key))
+		// Trim leaves nothing of a key that consists only of the allowed characters.
 		if !found || key == "" || strings.Trim(key, "abcdefghijklmnopqrstuvwxyz0123456789-_.") != "" {
 			return nil, errors.New("must be key=value,key=value, with nothing but letters, digits, -, _ and . in keys")
 		}

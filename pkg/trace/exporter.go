@@ -26,7 +26,7 @@ const (
 	// exportTimeout limits the export of a batch of spans, including the wait for the collector.
 	exportTimeout = 10 * time.Second
 	// redialMax is the longest backoff between connection attempts. It is below exportTimeout, so
-	// that there is an attempt for each batch.
+	// that gRPC tries to connect at least once while a batch waits.
 	redialMax = 5 * time.Second
 	// reportInterval is the shortest time between log lines about lost spans.
 	reportInterval = 10 * time.Minute
@@ -38,15 +38,16 @@ type exporter struct {
 	sdktrace.SpanExporter
 	conn   *grpc.ClientConn
 	logger klog.Logger
+
 	// lost is the number of spans that were dropped since the last log line.
 	lost     int
 	loggedAt time.Time
-	// ended is closed by Shutdown.
-	ended chan struct{}
+	// done is closed by Shutdown.
+	done chan struct{}
 }
 
-// newExporter returns an exporter that depends only on cfg. Its options override what the library
-// reads from OTEL_EXPORTER_OTLP_*, which may be meant for another program.
+// newExporter returns an exporter that depends only on cfg. The OTLP library also reads the variables
+// OTEL_EXPORTER_OTLP_*, but those may be meant for another program, so the options override them.
 func newExporter(ctx context.Context, cfg Config) (*exporter, error) {
 	conn, err := dial(cfg)
 	if err != nil {
@@ -63,7 +64,7 @@ func newExporter(ctx context.Context, cfg Config) (*exporter, error) {
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return &exporter{SpanExporter: otlp, conn: conn, logger: klog.FromContext(ctx), ended: make(chan struct{})}, nil
+	return &exporter{SpanExporter: otlp, conn: conn, logger: klog.FromContext(ctx), done: make(chan struct{})}, nil
 }
 
 // dial returns the connection to the collector. It connects when the first spans are sent.
@@ -92,10 +93,10 @@ func dial(cfg Config) (*grpc.ClientConn, error) {
 	return conn, nil
 }
 
-// readCAFile returns the CA certificates in file. Without a file it returns nil, to use the system's.
+// readCAFile returns the CA certificates in file, or nil if no file is named.
 func readCAFile(file string) (*x509.CertPool, error) {
 	if file == "" {
-		return nil, nil //nolint:nilnil // A nil pool stands for that of the system.
+		return nil, nil //nolint:nilnil // With a nil pool, TLS uses the system's certificates.
 	}
 	text, err := os.ReadFile(file) //nolint:gosec // The operator has configured this path.
 	if err != nil {
@@ -108,14 +109,15 @@ func readCAFile(file string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-// ExportSpans sends spans. Those that cannot be sent are lost.
+// ExportSpans sends spans to the collector. It drops the spans that cannot be sent, and logs their
+// number at most once per reportInterval.
 func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpan) error {
 	err := e.SpanExporter.ExportSpans(ctx, spans)
 	if err == nil {
 		return nil
 	}
 	e.lost += len(spans)
-	stopping := status.Code(err) == codes.Canceled // In that case Tracer.Run logs the lost spans.
+	stopping := status.Code(err) == codes.Canceled // At shutdown, Tracer.Run logs the lost spans.
 	if now := time.Now(); !stopping && now.Sub(e.loggedAt) >= reportInterval {
 		e.logger.Error(err, "Spans were dropped; provisioning is not affected",
 			"lost", e.lost, "nextReport", reportInterval)
@@ -127,6 +129,6 @@ func (e *exporter) ExportSpans(ctx context.Context, spans []sdktrace.ReadOnlySpa
 
 // Shutdown closes the connection. The SDK calls it after the last export.
 func (e *exporter) Shutdown(ctx context.Context) error {
-	defer close(e.ended)
+	defer close(e.done)
 	return errors.Join(e.SpanExporter.Shutdown(ctx), e.conn.Close())
 }

@@ -25,22 +25,22 @@ func traceID(uid string) oteltrace.TraceID {
 // uidKey is the context key of the UID that determines the trace ID.
 type uidKey struct{}
 
-// ids is an sdktrace.IDGenerator that derives the trace ID from the UID in the context.
-type ids struct{}
+// idGenerator is an sdktrace.IDGenerator that derives the trace ID from the UID in the context.
+type idGenerator struct{}
 
 // NewIDs returns the IDs of a span without a parent. Without a UID the trace ID is random.
-func (ids) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
+func (idGenerator) NewIDs(ctx context.Context) (oteltrace.TraceID, oteltrace.SpanID) {
 	uid, _ := ctx.Value(uidKey{}).(string)
 	id := traceID(uid)
 	for !id.IsValid() {
 		binary.NativeEndian.PutUint64(id[:8], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
 		binary.NativeEndian.PutUint64(id[8:], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
 	}
-	return id, ids{}.NewSpanID(ctx, id)
+	return id, idGenerator{}.NewSpanID(ctx, id)
 }
 
 // NewSpanID returns a random span ID.
-func (ids) NewSpanID(context.Context, oteltrace.TraceID) oteltrace.SpanID {
+func (idGenerator) NewSpanID(context.Context, oteltrace.TraceID) oteltrace.SpanID {
 	var id oteltrace.SpanID
 	for !id.IsValid() {
 		binary.NativeEndian.PutUint64(id[:], rand.Uint64()) //nolint:gosec // Security does not depend on this number.
@@ -48,13 +48,14 @@ func (ids) NewSpanID(context.Context, oteltrace.TraceID) oteltrace.SpanID {
 	return id
 }
 
-// uuidSampler makes sdktrace.TraceIDRatioBased work for trace IDs that are UUIDs. That sampler looks at
-// the last eight bytes of the ID, whose two highest bits are constant in a UUID. uuidSampler gives it a
-// copy of the ID in which those bytes begin with the first six, which are random.
+// uuidSampler makes sdktrace.TraceIDRatioBased work for trace IDs that are UUIDs. The SDK's sampler
+// treats the last eight bytes of the ID as a random number, but in a UUID the two highest bits of
+// that number are constant. The first six bytes of a UUID are random, so uuidSampler copies them to
+// the start of the number.
 type uuidSampler struct{ sdktrace.Sampler }
 
 // ShouldSample returns the same decision for all spans of a trace.
 func (s uuidSampler) ShouldSample(p sdktrace.SamplingParameters) sdktrace.SamplingResult {
-	copy(p.TraceID[8:], p.TraceID[:6])
+	copy(p.TraceID[8:], p.TraceID[:6]) // p is a copy, so the span keeps its trace ID.
 	return s.Sampler.ShouldSample(p)
 }

@@ -14,8 +14,8 @@ import (
 // maxErrorBytes limits the length of an error or an attribute in a span. Events have the same limit.
 const maxErrorBytes = 1024
 
-// Span is an OpenTelemetry span. Without tracing it is nil, and End, KeepOpen and Fail do nothing.
-// Only one goroutine at a time may use a Span, but several may use the context that came with it.
+// Span is an OpenTelemetry span. Without tracing, callers get a nil Span, on which End, KeepOpen and
+// Fail do nothing. Only one goroutine at a time may use a Span, but several may use its context.
 type Span struct {
 	oteltrace.Span
 
@@ -51,8 +51,8 @@ func (s *Span) Within(ctx context.Context) context.Context {
 	return oteltrace.ContextWithSpan(ctx, s)
 }
 
-// Fail records err and its outcome, which says how the attempt has ended. A span with the outcome
-// NotOurs is not exported, because another process handles the claim. A nil err changes nothing.
+// Fail records err, and the outcome of the attempt that err implies. If that outcome is NotOurs,
+// another process handles the PVC, and the span is not exported. A nil err changes nothing.
 func (s *Span) Fail(err error) {
 	if s == nil || err == nil {
 		return
@@ -67,8 +67,8 @@ func (s *Span) setError(message string) {
 	s.SetStatus(codes.Error, text.Cut(message, maxErrorBytes))
 }
 
-// start starts a child of the current span of ctx, or a span without a parent if there is none.
-func start(
+// startSpan starts a child of the current span of ctx, or a span without a parent if there is none.
+func startSpan(
 	ctx context.Context, tracer oteltrace.Tracer, name string, options ...oteltrace.SpanStartOption,
 ) (context.Context, *Span) {
 	ctx, started := tracer.Start(ctx, name, options...)
@@ -76,27 +76,27 @@ func start(
 	return span.Within(ctx), span
 }
 
-// current returns the current span of ctx, or nil if there is none.
-func current(ctx context.Context) *Span {
+// currentSpan returns the current span of ctx, or nil if there is none.
+func currentSpan(ctx context.Context) *Span {
 	span, _ := oteltrace.SpanFromContext(ctx).(*Span)
 	return span
 }
 
 // Child starts a child of the current span of ctx. If there is none, it returns ctx and nil.
 func Child(ctx context.Context, name string) (context.Context, *Span) {
-	parent := current(ctx)
+	parent := currentSpan(ctx)
 	if parent == nil {
 		return ctx, nil
 	}
-	return start(ctx, parent.tracer, name)
+	return startSpan(ctx, parent.tracer, name)
 }
 
 // Fail records err on the current span of ctx, if there is one. See Span.Fail.
-func Fail(ctx context.Context, err error) { current(ctx).Fail(err) }
+func Fail(ctx context.Context, err error) { currentSpan(ctx).Fail(err) }
 
 // RecordRequeue records on the current span of ctx that the work is requeued without an error.
 func RecordRequeue(ctx context.Context) {
-	if s := current(ctx); s != nil {
+	if s := currentSpan(ctx); s != nil {
 		s.SetAttributes(outcomeKey.String(outcome.Unchanged.String()))
 	}
 }

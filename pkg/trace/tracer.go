@@ -46,9 +46,9 @@ func New(ctx context.Context, cfg Config) (*Tracer, error) {
 	logger.Info("Exporting traces", "collector", cfg.Endpoint.Target, "tls", cfg.Endpoint.TLS, "ratio", cfg.Ratio)
 	provider := sdktrace.NewTracerProvider(
 		sdktrace.WithResource(service),
-		sdktrace.WithIDGenerator(ids{}),
+		sdktrace.WithIDGenerator(idGenerator{}),
 		sdktrace.WithSampler(uuidSampler{sdktrace.TraceIDRatioBased(cfg.Ratio)}),
-		sdktrace.WithBatcher(spanExporter, usableBatches(logger)),
+		sdktrace.WithBatcher(spanExporter, resetInvalidBatchOptions(logger)),
 	)
 	return &Tracer{
 		exporter: spanExporter,
@@ -60,9 +60,9 @@ func New(ctx context.Context, cfg Config) (*Tracer, error) {
 // maxQueueSize bounds OTEL_BSP_MAX_QUEUE_SIZE, because the whole queue is allocated at the start.
 const maxQueueSize = 1 << 20
 
-// usableBatches returns an option that restores the SDK's defaults for batching if OTEL_BSP_* has
-// values with which the SDK would panic or spin.
-func usableBatches(logger klog.Logger) sdktrace.BatchSpanProcessorOption {
+// resetInvalidBatchOptions returns an option that checks the batch settings, which the SDK reads from
+// OTEL_BSP_*. If a value would make the SDK panic or spin, the option restores the SDK's defaults.
+func resetInvalidBatchOptions(logger klog.Logger) sdktrace.BatchSpanProcessorOption {
 	return func(o *sdktrace.BatchSpanProcessorOptions) {
 		if o.BatchTimeout > 0 && o.MaxExportBatchSize > 0 && o.MaxQueueSize > 0 && o.MaxQueueSize <= maxQueueSize {
 			return
@@ -78,11 +78,11 @@ func usableBatches(logger klog.Logger) sdktrace.BatchSpanProcessorOption {
 // that end later are lost.
 func (t *Tracer) Run(ctx context.Context) error {
 	<-ctx.Done()
-	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
+	flushCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 	defer cancel()
-	if err := t.provider.Shutdown(flushing); err != nil {
+	if err := t.provider.Shutdown(flushCtx); err != nil {
 		_ = t.exporter.conn.Close() // This ends a running export.
-		<-t.exporter.ended
+		<-t.exporter.done           // After this, the count of lost spans is final.
 		klog.FromContext(ctx).Info("The last spans were dropped", "lost", t.exporter.lost, "err", err)
 	}
 	return nil
@@ -91,7 +91,7 @@ func (t *Tracer) Run(ctx context.Context) error {
 // Subject describes the volume of a span by the names of its claim, PersistentVolume, StorageClass
 // and CSI driver. Empty fields are left out of the span's attributes.
 type Subject struct {
-	// UID is that of the claim, or of a PersistentVolume without one. It determines the trace ID.
+	// UID determines the trace ID. It is the claim's UID or, if there is no claim, that of the PV.
 	UID       string
 	Namespace string
 	Claim     string
@@ -100,8 +100,9 @@ type Subject struct {
 	Driver    string
 }
 
-// Start starts the span of an attempt in its subject's trace, without a parent. Its outcome is Done
-// unless Fail or RecordRequeue changes it. The caller must call End. A nil Tracer returns a nil Span.
+// Start starts the span for one attempt to process a volume. The span has no parent, and belongs to
+// the subject's trace. It records the outcome Done, unless Fail or RecordRequeue changes that. The
+// caller must call End. A nil Tracer returns a nil Span.
 func (t *Tracer) Start(ctx context.Context, name string, subject Subject) (context.Context, *Span) {
 	if t == nil {
 		return ctx, nil
@@ -117,7 +118,7 @@ func (t *Tracer) Start(ctx context.Context, name string, subject Subject) (conte
 		outcomeKey.String(outcome.Done.String()),
 	} {
 		if attr.Value.AsString() != "" {
-			// A value that is not valid UTF-8 would prevent the export of the whole batch.
+			// Cut also repairs invalid UTF-8, which would prevent the export of the whole batch.
 			attr.Value = attribute.StringValue(text.Cut(attr.Value.AsString(), maxErrorBytes))
 			attributes = append(attributes, attr)
 		}
@@ -125,6 +126,6 @@ func (t *Tracer) Start(ctx context.Context, name string, subject Subject) (conte
 	if subject.Claim != "" {
 		attributes = append(attributes, semconv.K8SPersistentvolumeclaimUID(subject.UID))
 	}
-	return start(context.WithValue(ctx, uidKey{}, subject.UID), t.tracer, name, oteltrace.WithNewRoot(),
-		oteltrace.WithAttributes(attributes...))
+	return startSpan(context.WithValue(ctx, uidKey{}, subject.UID), t.tracer, name,
+		oteltrace.WithNewRoot(), oteltrace.WithAttributes(attributes...))
 }
