@@ -38,7 +38,7 @@ func Main(version string) int {
 		accountDir:     process.ServiceAccountDir,
 		terminationLog: process.TerminationLog,
 		version:        version,
-		run:            run,
+		run:            runAsProgram,
 		exit:           os.Exit,
 	}
 	return p.main()
@@ -54,39 +54,42 @@ func recoverClientGoPanics() {
 
 // main parses the arguments, runs the command that they select, and returns the exit code.
 func (p *program) main() int {
-	// For shell completion of a plugin, kubectl runs the program under a name with this prefix.
+	// To complete the arguments of a plugin, kubectl runs kubectl_complete-NAME. Turn such a call
+	// into cobra's hidden completion command.
 	if name, ok := strings.CutPrefix(filepath.Base(p.args[0]), "kubectl_complete-"); ok {
 		p.args = append([]string{"kubectl-" + name, cobra.ShellCompRequestCmd}, p.args[1:]...)
 	}
 
 	o := options.New(options.ReadEnvironment(p.getenv, p.accountDir))
 	o.Version = p.version
-	code := exitOK
-	root := p.command(o, &code)
+	exitCode := exitOK
+	root := p.newRootCommand(o, &exitCode)
 	root.SetArgs(o.Trim(root, p.args[1:]))
 
 	if command, err := root.ExecuteC(); err != nil {
-		code = exitUsage
+		exitCode = exitUsage
 		p.printError(&query.Page{Program: invocation(p.args[0])}, command.CommandPath(), err)
 		fmt.Fprintf(p.stderr, "See %s --help.\n", command.CommandPath())
+		// Only the sidecar itself, and no diagnostic command, writes the container's termination log.
 		if command == root || command.Name() == options.RunCommand {
-			p.terminationMessage(err)
+			p.writeTerminationMessage(err)
 		}
 	}
-	return code
+	return exitCode
 }
 
-// command builds the tree of cobra commands. Executing it returns only usage errors, and the commands
-// store other exit codes in code. Every command accepts the sidecar's flags, so that users can paste
-// the sidecar's arguments.
-func (p *program) command(o *options.Options, code *int) *cobra.Command {
+// newRootCommand builds the tree of cobra commands. When the tree is executed, it returns only usage
+// errors. A command reports any other result by storing it in exitCode. Every command accepts the
+// sidecar's flags, so that users can paste the sidecar's arguments.
+func (p *program) newRootCommand(o *options.Options, exitCode *int) *cobra.Command {
 	serve := func(*cobra.Command, []string) {
 		if o.Connection.ShowVersion {
 			p.printVersion()
 		} else {
-			*code = p.serve(o)
+			*exitCode = p.serve(o)
 		}
 	}
+
 	root := &cobra.Command{
 		Use:                        "csi-provisioner",
 		Args:                       options.NoArguments,
@@ -112,32 +115,35 @@ func (p *program) command(o *options.Options, code *int) *cobra.Command {
 			Run: func(*cobra.Command, []string) { p.printVersion() }},
 	)
 	if isPlugin(p.args[0]) {
-		// On a workstation, starting the sidecar by default would serve whatever cluster kubectl uses.
-		root.Run = func(*cobra.Command, []string) { p.pluginHelp(root, o) }
+		// The plugin prints its help by default. If it started the sidecar instead, a workstation
+		// would begin to provision volumes in whatever cluster kubectl uses.
+		root.Run = func(*cobra.Command, []string) { p.printPluginHelp(root, o) }
 	}
 
+	// Add the diagnostic commands, such as status and check.
 	for _, subcommand := range plugin.Commands(o) {
-		shared := subcommand.Shared()
-		shared.Program = invocation(p.args[0])
-		shared.Stderr = p.stderr
-		command := &cobra.Command{Use: shared.Name, Short: shared.Short, Long: shared.Long, Args: cobra.ArbitraryArgs,
+		base := subcommand.Shared()
+		base.Program = invocation(p.args[0])
+		base.Stderr = p.stderr
+		command := &cobra.Command{Use: base.Name, Short: base.Short, Long: base.Long, Args: cobra.ArbitraryArgs,
 			Run: func(_ *cobra.Command, args []string) {
-				if shared.Args = args; o.Connection.ShowVersion {
+				// The command reads its positional arguments from base.
+				if base.Args = args; o.Connection.ShowVersion {
 					p.printVersion()
 				} else {
-					*code = p.runQuery(subcommand)
+					*exitCode = p.runQuery(subcommand)
 				}
 			}}
 		command.Flags().SortFlags = false
-		command.Flags().AddFlagSet(shared.Own)
-		shared.AddCompletions(command)
+		command.Flags().AddFlagSet(base.Own)
+		base.AddCompletions(command)
 		root.AddCommand(command)
 	}
 	return root
 }
 
-// pluginHelp prints the help or the version when the kubectl plugin is run without a command.
-func (p *program) pluginHelp(root *cobra.Command, o *options.Options) {
+// printPluginHelp prints the help or the version when the kubectl plugin is run without a command.
+func (p *program) printPluginHelp(root *cobra.Command, o *options.Options) {
 	if o.Connection.ShowVersion {
 		p.printVersion()
 		return
@@ -159,8 +165,8 @@ const pluginIntroduction = `Diagnose CSI provisioning, and rescue deleted PVCs. 
 
 Usage: kubectl csi-provisioner COMMAND [flags]`
 
-// writeHelp prints the help of a command. The flags of the sidecar appear only for the commands that
-// start it, which the plugin's root command doesn't.
+// writeHelp prints the help of a command. It lists the sidecar's flags only for a command that starts
+// the sidecar: run, and the root command unless the program is called as a kubectl plugin.
 func writeHelp(w io.Writer, command *cobra.Command, o *options.Options, asPlugin bool) {
 	switch {
 	case asPlugin && !command.HasParent():
@@ -208,41 +214,41 @@ func writeCommands(w io.Writer, command *cobra.Command, except ...string) {
 // runQuery runs one of the plugin's commands, such as status, and returns the exit code. A command
 // can print an answer and still fail, as check does when it finds a problem.
 func (p *program) runQuery(command query.Command) int {
-	shared := command.Shared()
-	name := displayName(p.args[0]) + " " + shared.Name
-	shared.Connection.AsKubectl = true
-	query.RememberCommands()
+	base := command.Shared()
+	name := displayName(p.args[0]) + " " + base.Name
+	base.Connection.AsKubectl = true
+	query.RememberCommands() // This lets the output tell our suggested commands from quoted text.
 
 	var findings options.Findings
 	command.ValidateArgs(&findings)
-	shared.ValidateShared(&findings)
+	base.ValidateShared(&findings)
 	if len(findings.Errs) > 0 {
-		p.printError(shared.NewPage(), name, errors.Join(findings.Errs...))
+		p.printError(base.NewPage(), name, errors.Join(findings.Errs...))
 		fmt.Fprintf(p.stderr, "See %s --help.\n", name)
 		return exitUsage
 	}
 
 	defer logs.FlushLogs()
-	logger, err := shared.StartLog()
+	logger, err := base.StartLog()
 	if err == nil {
 		for _, warning := range findings.Warnings {
-			p.printError(shared.NewPage(), name, errors.New("warning: "+warning))
+			p.printError(base.NewPage(), name, errors.New("warning: "+warning))
 		}
-		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), shared.Wait,
-			fmt.Errorf("timed out after %s (--wait)", shared.Wait))
+		ctx, cancel := context.WithTimeoutCause(klog.NewContext(context.Background(), logger), base.Wait,
+			fmt.Errorf("timed out after %s (--wait)", base.Wait))
 		defer cancel()
 
-		ctx, stopProgress := shared.ShowProgress(ctx)
+		ctx, stopProgress := base.ShowProgress(ctx)
 		var answer query.Answer
 		answer, err = command.Answer(ctx)
 		stopProgress()
 		if answer != nil {
-			err = errors.Join(shared.Print(p.stdout, answer), err)
+			err = errors.Join(base.Print(p.stdout, answer), err)
 		}
 	}
 
 	if err != nil {
-		p.printError(shared.NewPage(), name, err)
+		p.printError(base.NewPage(), name, err)
 		return exitError
 	}
 	return exitOK

@@ -18,7 +18,7 @@ import (
 func line(env options.Environment, args ...string) (command string, words []string, o *options.Options, err error) {
 	p := program{args: []string{"csi-provisioner"}, stdout: io.Discard, stderr: io.Discard}
 	o = options.New(env)
-	root := p.command(o, new(int))
+	root := p.newRootCommand(o, new(int))
 	for _, command := range append(root.Commands(), root) {
 		command.Run = func(_ *cobra.Command, rest []string) { words = rest }
 	}
@@ -123,7 +123,7 @@ func TestCommandsHideNoFlag(t *testing.T) {
 	o := options.New(options.Environment{})
 	sidecar := pflag.NewFlagSet("", pflag.ContinueOnError)
 	o.AddFlags(sidecar)
-	for _, command := range (&program{args: []string{"p"}}).command(o, nil).Commands() {
+	for _, command := range (&program{args: []string{"p"}}).newRootCommand(o, nil).Commands() {
 		command.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 			if sidecar.Lookup(f.Name) != nil || f.Shorthand != "" && sidecar.ShorthandLookup(f.Shorthand) != nil {
 				t.Errorf("%s hides --%s", command.Name(), f.Name)

@@ -57,10 +57,10 @@ type task struct {
 }
 
 // newHolder returns this process's identity for Leases. It also tries to take a lock within the pod.
-// Earlier holders of that lock must have exited, so their Leases can be taken over at once.
+// Any process that held that lock earlier has exited, so its Leases can be taken over at once.
 func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
 	if simulation := host.Simulated(ctx); simulation != nil {
-		return simulation.Holder
+		return simulation.Holder // A test simulates this process.
 	}
 	holder, err := s.options.Holder(d.Identity().Name)
 	if err != nil {
@@ -82,9 +82,11 @@ func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Cac
 	}
 }
 
-// provision returns the controller that creates volumes and the one that deletes them. If the
-// capacity controller is enabled, they notify it of each volume.
-func (b *builder) provision(ctx context.Context, capacity controller) (*provisioner.Controller, controller, error) {
+// volumeControllers returns the controller that creates volumes and the one that deletes them. If
+// capacity tracking is enabled, both notify capacityController of created and deleted volumes.
+func (b *builder) volumeControllers(
+	ctx context.Context, capacityController controller,
+) (*provisioner.Controller, controller, error) {
 	work := &b.options.Work
 	recorder := events.NewRecorder(b.recorder(), b.events.Recorder(wellknown.EventComponent))
 	parts := shared.New(b.reader, recorder, b.clients.Background, work.RetryStart, work.RetryMax)
@@ -93,7 +95,7 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	parts.Gate = b.gate
 	parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)
 	parts.WithMigrated = driver.WithMigrated
-	if observer, enabled := capacity.(shared.Observer); enabled {
+	if observer, enabled := capacityController.(shared.Observer); enabled {
 		parts.Observer = observer
 	}
 
@@ -133,7 +135,8 @@ func (b *builder) provision(ctx context.Context, capacity controller) (*provisio
 	return creation, deletion, err
 }
 
-// These interfaces are found by type assertions, which would fail silently if a method changed.
+// Other code looks for these optional interfaces with type assertions, which would fail silently if a
+// method changed. These lines make the build fail instead.
 var (
 	_ deleter.Operations      = (*provisioner.Controller)(nil)
 	_ optional.Rebinder       = (*provisioner.Controller)(nil)
@@ -145,8 +148,8 @@ var (
 	_ optional.Reconnector    = (*driver.Driver)(nil)
 )
 
-// capacity returns the controller that publishes CSIStorageCapacity objects. It looks up the owner
-// for their ownerReferences in the API server.
+// capacity returns the controller that publishes CSIStorageCapacity objects. It asks the API server
+// for the owner of those objects, such as the sidecar's Deployment.
 func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {
 	o := b.options.Capacity
 	env := b.options.Environment
@@ -158,10 +161,12 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 			"Warning about storage capacity: the driver lacks the capability GET_CAPACITY, calling GetCapacity anyway")
 	}
 
+	// The lookup avoids the capacity client. After the owner was deleted, writes of objects that still
+	// name it can use up that client's rate limit.
 	findOwner := func(ctx context.Context) (*metav1.OwnerReference, error) {
 		return cluster.Owner(ctx, cluster.OwnerConfig{
 			Metadata:  b.clients.Metadata,
-			Discovery: b.clients.Core.Discovery(), // Writes for a deleted owner can use up the capacity client's QPS.
+			Discovery: b.clients.Core.Discovery(),
 			Namespace: env.Namespace,
 			Pod:       env.PodName,
 			Level:     o.OwnerLevel,
@@ -227,16 +232,16 @@ func (b *builder) cloneProtection(provision *provisioner.Controller) (controller
 	})
 }
 
-// helpers combines snapshotProtection with two controllers that only record events: one while the
-// driver is disconnected, and one about mistaken settings on StorageClasses and PVCs. It also adds
-// the cleanup after lost nodes, which has its own Lease and therefore runs as a background task.
-func (b *builder) helpers(provision *provisioner.Controller) (controller, error) {
+// auxiliaryControllers combines snapshotProtection with two controllers that only record events. One
+// warns while the driver is disconnected, and the other warns about mistaken settings on
+// StorageClasses and PVCs.
+func (b *builder) auxiliaryControllers(provision *provisioner.Controller) (controller, error) {
 	snapshots, err := b.snapshotProtection()
 	if err != nil {
 		return nil, err
 	}
 
-	away, err := driveraway.New(driveraway.Config{
+	driverWarnings, err := driveraway.New(driveraway.Config{
 		Driver:   b.settings.Driver,
 		Away:     b.driver.Away,
 		Waiting:  provision.Waiting,
@@ -248,7 +253,7 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 		return nil, err
 	}
 
-	mistakes, err := settingwatch.New(settingwatch.Config{
+	settingWarnings, err := settingwatch.New(settingwatch.Config{
 		Settings: b.settings,
 		Cache:    b.informers,
 		Recorder: b.events.Recorder(wellknown.EventComponent),
@@ -258,7 +263,9 @@ func (b *builder) helpers(provision *provisioner.Controller) (controller, error)
 	if err != nil {
 		return nil, err
 	}
-	return controllers{snapshots, away, mistakes}, b.addNodeCleanup()
+
+	// The cleanup after lost nodes has its own Lease, so it is added to the background tasks instead.
+	return controllers{snapshots, driverWarnings, settingWarnings}, b.addNodeCleanup()
 }
 
 // snapshotProtection returns the controller that periodically removes the finalizers that restores

@@ -26,13 +26,15 @@ func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error)
 	if err != nil {
 		return nil, err
 	}
-	b.informers.StartFromWatchCache() // A new leader's caches must catch up anyway (see runAsLeader).
+
+	// The first lists may be stale, because a new leader's caches catch up anyway (see runAsLeader).
+	b.informers.StartFromWatchCache()
 	leader.ReadAhead(ctx)
 	return leader, nil
 }
 
 // newLeader creates the leader elector and registers its health and readiness checks. Call it before
-// the caches sync. Otherwise a process that has no access to the Lease would briefly report ready.
+// the caches sync, or a process without access to the Lease would briefly report that it is ready.
 func (b *builder) newLeader() (*election.Leader, error) {
 	leader, err := election.NewLeader(b.leaderConfig())
 	if err != nil {
@@ -51,8 +53,8 @@ func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all 
 		simulation.Wired(b, all) // Tests that simulate a process inspect its parts.
 	}
 
-	// An earlier process's last writes may not be in the caches yet. CatchUp finds out which resource
-	// versions the caches must reach.
+	// The caches may still lack the last writes of an earlier process. While the controllers start,
+	// CatchUp asks the API server which resource versions the caches must reach to include them.
 	run := func(stop, work context.Context) error {
 		var reading sync.WaitGroup
 		reading.Go(func() { b.informers.CatchUp(stop) })
@@ -72,8 +74,10 @@ func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all 
 	b.group.Go(ctx, "leader election", func(stop context.Context) error { return leader.Run(stop, run) })
 }
 
-// gate blocks while the controllers must not start new work: while a cache that was ahead of the API
-// server hasn't been relisted, the leader Lease may have expired, or the driver is disconnected.
+// gate blocks while the controllers must not start new work, which is the case in three situations:
+//   - A cache has turned out to be ahead of the API server, and hasn't listed its objects again yet.
+//   - The leader Lease wasn't renewed in time, and may have expired.
+//   - The driver is disconnected.
 func (b *builder) gate(ctx context.Context) error {
 	if b.informers != nil {
 		if err := b.informers.Gate(ctx); err != nil {
@@ -89,7 +93,8 @@ func (b *builder) gate(ctx context.Context) error {
 }
 
 // mayCall returns an error if a CSI call would not be sent, because the driver is disconnected or the
-// leader Lease is lost. A call that only has to wait for the Lease to be renewed is allowed.
+// leader Lease is lost. If the renewal of the Lease is only late, mayCall returns nil, because the call
+// will wait for that renewal.
 func (b *builder) mayCall() error {
 	if err := checkConnected(b.driver); err != nil {
 		return err
@@ -116,7 +121,8 @@ func (b *builder) leaderConfig() election.Config {
 	return c
 }
 
-// lease returns the configuration of an election, without durations. The Lease is named after lock.
+// lease returns the settings that the leader election and the election for the node cleanup have
+// in common. The Lease is named after lock. The caller must add the durations.
 func (b *builder) lease(lock string) election.Config {
 	return election.Config{
 		Leases:    b.clients.Lease.CoordinationV1(),

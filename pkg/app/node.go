@@ -27,10 +27,11 @@ const (
 	cleanupDrainTimeout = 10 * time.Second
 )
 
-// ownership returns what decides which PVCs this node provisions, or nil without --node-deployment.
+// ownership returns the component that decides which PVCs this node provisions. Without
+// --node-deployment it returns nil, because one sidecar then provisions all PVCs.
 func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (provisioner.Ownership, error) {
 	if !b.options.Node.Enabled {
-		return nil, nil //nolint:nilnil // A central sidecar needs none.
+		return nil, nil //nolint:nilnil // There is nothing to decide.
 	}
 	logger := klog.FromContext(ctx)
 	node := b.driver.Identity().Node
@@ -46,8 +47,8 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 		return ownership, err
 	}
 
-	// With immediate binding, no scheduler selects a node, so the nodes compete for each PVC. The
-	// list of nodes that run the driver lets them take turns.
+	// With immediate binding, no scheduler selects a node, so the nodes compete for each PVC. Knowing
+	// which other nodes run the driver lets them take turns instead of all trying at once.
 	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // Nothing runs yet.
 	if err != nil {
 		return nil, err
@@ -83,6 +84,7 @@ func (b *builder) addNodeCleanup() error {
 	if err != nil {
 		return err
 	}
+
 	sweepers := controllers{nodes, leases}
 	if b.options.Capacity.Enabled {
 		objects, err := capacity.NewSweeper(capacity.SweeperConfig{
@@ -97,7 +99,7 @@ func (b *builder) addNodeCleanup() error {
 		sweepers = append(sweepers, objects)
 	}
 
-	// This elector is discarded. Creating it makes an invalid configuration fail at startup.
+	// This elector is discarded. It only makes an invalid configuration fail at startup.
 	lease := b.cleanupLease()
 	if _, err := election.NewLeader(lease); err != nil {
 		return err
@@ -122,13 +124,13 @@ func (b *builder) cleanupLease() election.Config {
 	return c
 }
 
-// runWhileLeading runs work whenever this process holds the Lease, until ctx ends. If the Lease is
-// lost or work fails, it waits and then competes again.
-func runWhileLeading(ctx context.Context, lease election.Config, work func(stop, work context.Context) error) {
+// runWhileLeading calls run whenever this process holds the Lease, until ctx ends. If the Lease is
+// lost or run fails, it waits and then competes for the Lease again.
+func runWhileLeading(ctx context.Context, lease election.Config, run func(stop, work context.Context) error) {
 	for ctx.Err() == nil {
 		leader, err := election.NewLeader(lease)
 		if err == nil {
-			err = leader.Run(ctx, work)
+			err = leader.Run(ctx, run)
 		}
 		if err == nil || ctx.Err() != nil {
 			return

@@ -52,7 +52,7 @@ func (p *program) serve(o *options.Options) int {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			logger.Error(errors.New(line), "Invalid configuration")
 		}
-		p.terminationMessage(err)
+		p.writeTerminationMessage(err)
 		return exitError
 	}
 
@@ -65,7 +65,7 @@ func (p *program) serve(o *options.Options) int {
 
 	if err := p.run(ctx, o); err != nil {
 		logger.Error(err, "Ending")
-		p.terminationMessage(err)
+		p.writeTerminationMessage(err)
 		return exitError
 	}
 	logger.Info("Stopped")
@@ -74,11 +74,11 @@ func (p *program) serve(o *options.Options) int {
 
 // setUp validates the options, and configures logging and the Go runtime. It joins all errors.
 func setUp(o *options.Options) (klog.Logger, error) {
-	warnings, problems := o.Validate()
+	warnings, allErrs := o.Validate()
 	// An invalid logging configuration is not applied. Validate has already reported it.
 	if len(logsapi.Validate(o.Logging, nil, nil)) == 0 {
 		if err := logsapi.ValidateAndApply(o.Logging, nil); err != nil {
-			problems = errors.Join(problems, fmt.Errorf("logging configuration: %w", err))
+			allErrs = errors.Join(allErrs, fmt.Errorf("logging configuration: %w", err))
 		}
 	}
 
@@ -86,14 +86,14 @@ func setUp(o *options.Options) (klog.Logger, error) {
 	logger.Info("Version", "version", o.Version)
 	logger.Info("Options", "given", o.Given())
 	logWarnings(logger, warnings)
-	if problems == nil {
+	if allErrs == nil {
 		setUpRuntime(logger, o)
 	}
-	return logger, problems
+	return logger, allErrs
 }
 
-// printError writes err to stderr through page, which must be empty. It prefixes each line with the
-// command's name, unless the line suggests a command to run.
+// printError writes err to stderr, and uses page, which must be empty, to format it. Each line begins
+// with the command's name, unless the line suggests another command to run.
 func (p *program) printError(page *query.Page, command string, err error) {
 	for line := range strings.SplitSeq(err.Error(), "\n") {
 		if query.HasCommand(line) { // Textf, unlike Linef, puts the suggested command on its own line.
@@ -105,9 +105,9 @@ func (p *program) printError(page *query.Page, command string, err error) {
 	fmt.Fprint(p.stderr, page.String())
 }
 
-// terminationMessage writes err to the container's termination log. A failure is only logged, because
-// that file doesn't exist outside a container.
-func (p *program) terminationMessage(err error) {
+// writeTerminationMessage writes err to the container's termination log. A failure is only logged,
+// because that file doesn't exist outside a container.
+func (p *program) writeTerminationMessage(err error) {
 	if err := process.WriteTermination(p.terminationLog, err.Error()); err != nil {
 		klog.Background().V(4).Info("Cannot write the termination message", "reason", err.Error())
 	}
@@ -126,15 +126,15 @@ func displayName(file string) string {
 // isPlugin reports whether the program was called as a plugin of kubectl.
 func isPlugin(file string) bool { return strings.HasPrefix(displayName(file), "kubectl ") }
 
-// invocation returns the start of a suggested command that runs this program. Except for the plugin,
-// it keeps the file's directory, which may not be in PATH.
+// invocation returns how a suggested command should call this program. Unless the program is a kubectl
+// plugin, the result keeps the file's directory, because that directory may not be in PATH.
 func invocation(file string) string {
 	if isPlugin(file) {
 		return displayName(file)
 	}
 
-	// No way to quote a backslash suits all the shells of Windows. With forward slashes the path must
-	// be absolute, because cmd takes the slash in ./name for the start of an option.
+	// On Windows, use forward slashes, because the shells there quote backslashes in different ways.
+	// The path must then be absolute, because cmd takes the slash in ./name for the start of an option.
 	hasBackslashes := filepath.ToSlash(file) != file
 	if absolute, err := filepath.Abs(file); hasBackslashes && err == nil {
 		file = filepath.ToSlash(absolute)

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) {
 			klog.FromContext(ctx).Info("Working", "socket", o.Connection.CSIAddress, "processors", runtime.GOMAXPROCS(0))
 			switch work {
 			case "run":
-				return run(ctx, o)
+				return runAsProgram(ctx, o)
 			case "fail":
 				return errors.New("the driver has another name now")
 			case "hang":

@@ -17,7 +17,7 @@ import (
 // its parts in the reverse order of their start. It logs to the logger of ctx. Several sidecars may
 // run in one process, for different drivers.
 //
-// Run returns nil if ctx was canceled, unless the caller gave a cause of its own. After an error,
+// Run returns nil if ctx was canceled, unless it was canceled with a custom cause. After an error,
 // such as a lost Lease, exit with a nonzero status.
 func Run(ctx context.Context, o *Options) error {
 	warnings, err := o.Validate()
@@ -25,7 +25,8 @@ func Run(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
-	return runSidecar(ctx, o.internal(), false) // GOMAXPROCS belongs to the program that embeds the sidecar.
+	// Don't reduce GOMAXPROCS, because it belongs to the program that embeds the sidecar.
+	return runSidecar(ctx, o.internal(), false)
 }
 
 func logWarnings(logger klog.Logger, warnings []string) {
@@ -34,8 +35,8 @@ func logWarnings(logger klog.Logger, warnings []string) {
 	}
 }
 
-// run is Main's counterpart of Run, called after setUp has validated the options and tuned the runtime.
-func run(ctx context.Context, o *options.Options) error {
+// runAsProgram replaces Run for Main, which has already validated the options and tuned the runtime.
+func runAsProgram(ctx context.Context, o *options.Options) error {
 	userChoseProcs := o.Environment.GOMAXPROCS != "" || o.Connection.SetMaxProcs
 	return runSidecar(ctx, o, !userChoseProcs)
 }
@@ -73,7 +74,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	provision, deletion, err := b.provision(ctx, capacity)
+	provision, deletion, err := b.volumeControllers(ctx, capacity)
 	if err != nil {
 		return err
 	}
@@ -81,7 +82,7 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err != nil {
 		return err
 	}
-	helpers, err := b.helpers(provision) // snapshot finalizers, node cleanup, warning events
+	auxiliary, err := b.auxiliaryControllers(provision) // snapshot finalizers, node cleanup, warning events
 	if err != nil {
 		return err
 	}
@@ -94,12 +95,12 @@ func wire(ctx context.Context, o *options.Options, group *process.Group) error {
 	if err := b.syncCaches(ctx); err != nil {
 		return err
 	}
-	b.runAsLeader(ctx, leader, controllers{provision, deletion, capacity, cloneProtection, helpers})
+	b.runAsLeader(ctx, leader, controllers{provision, deletion, capacity, cloneProtection, auxiliary})
 	return nil
 }
 
-// controller is implemented by all controllers. Run starts no new work once the stop context ends,
-// and cancels running work when the work context ends.
+// controller is implemented by all controllers. Run takes two contexts for a graceful shutdown. When
+// stop ends, Run starts no new work. When work ends, Run also cancels the work that is still running.
 type controller interface {
 	Run(stop, work context.Context) error
 }
@@ -116,14 +117,15 @@ type controllers []controller
 // Run runs the controllers concurrently and returns when all have ended. If one fails or panics, Run
 // stops the others, so that they can all be restarted together.
 func (all controllers) Run(stop, work context.Context) error {
-	stop, fail := context.WithCancelCause(stop)
-	defer fail(context.Canceled)
+	stop, stopAll := context.WithCancelCause(stop)
+	defer stopAll(context.Canceled)
 	errs := make([]error, len(all))
 	var running sync.WaitGroup
 	for i, c := range all {
 		running.Go(func() {
+			// Guard turns a panic into an error.
 			if errs[i] = loop.Guard(work, "controllers", func() error { return c.Run(stop, work) }); errs[i] != nil {
-				fail(errs[i])
+				stopAll(errs[i])
 			}
 		})
 	}

@@ -23,18 +23,20 @@ const (
 	gcPercent = 75
 	// memoryLimitFraction is the largest part of the container's memory limit that GOMEMLIMIT gets.
 	memoryLimitFraction = 0.9
-	// executableBytes is the room that GOMEMLIMIT leaves for the executable's pages. They also count
-	// against the container's limit, and without room the kernel keeps evicting and rereading them.
+	// executableBytes is the room that GOMEMLIMIT leaves for the executable's pages, which also count
+	// against the container's limit. Without that room, the kernel keeps evicting and rereading them.
 	executableBytes = 24 << 20
+
 	// maxStartupProcs limits GOMAXPROCS during startup, when the caches decode their lists in parallel.
 	maxStartupProcs = 4
 	// steadyProcs is GOMAXPROCS after startup. One processor handles hundreds of volumes a second. With
 	// more, waking idle threads costs 15% of the CPU time on two cores, and more on bigger nodes.
 	steadyProcs = 1
+
 	// settleDelay is how long startup continues after the caches have synced. In that time, the
 	// controllers process all cached objects and provision the PVCs that have been waiting.
 	settleDelay = time.Second
-	// busyBytes is the allocation per settleDelay at which the controllers count as still busy.
+	// busyBytes is how much the process must allocate within one settleDelay to count as still busy.
 	busyBytes = 16 << 20
 	// maxSettleDelays limits how many times settleRuntime waits for busy controllers.
 	maxSettleDelays = 30
@@ -82,7 +84,7 @@ func setUpMemory(logger klog.Logger, env options.Environment, containerLimit mem
 // heapLimit returns GOMEMLIMIT for a container with that memory limit.
 func heapLimit(containerBytes float64) int64 {
 	limit := min(memoryLimitFraction*containerBytes, containerBytes-executableBytes)
-	// In a tiny container, so little would be left that the garbage collector would run all the time.
+	// Use at least half, or the garbage collector would run all the time in a tiny container.
 	return int64(max(limit, containerBytes/2))
 }
 
@@ -94,7 +96,7 @@ func setUpProcs(logger klog.Logger, env options.Environment, followCPULimit bool
 		runtime.SetDefaultGOMAXPROCS()
 		logger.Info("GOMAXPROCS follows the CPU limit", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	case env.GOMAXPROCS == "":
-		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxStartupProcs))
+		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxStartupProcs)) // GOMAXPROCS(0) only reads the value.
 	case followCPULimit:
 		logger.Info("GOMAXPROCS keeps its value from the environment", "GOMAXPROCS", runtime.GOMAXPROCS(0))
 	}
@@ -108,7 +110,7 @@ func settleRuntime(ctx context.Context, reduceProcs bool) {
 	}
 
 	for range maxSettleDelays {
-		before := allocatedBytes()
+		allocatedBeforeDelay := allocatedBytes()
 		select {
 		case <-ctx.Done():
 			return
@@ -118,10 +120,10 @@ func settleRuntime(ctx context.Context, reduceProcs bool) {
 			runtime.GOMAXPROCS(steadyProcs)
 		}
 
-		// All that is allocated during a collection counts as live, and raises the goal of the next
-		// one. So forcing a collection on a busy process would increase its peak.
-		if allocatedBytes()-before < busyBytes {
-			debug.FreeOSMemory() // Decoding the initial lists takes twice as much memory as the caches do.
+		// Force a garbage collection only once the controllers are idle. Memory that is allocated
+		// during a collection counts as live and raises the heap goal, so a busy process would grow.
+		if allocatedBytes()-allocatedBeforeDelay < busyBytes {
+			debug.FreeOSMemory() // Decoding the initial lists took twice as much memory as the caches need.
 			return
 		}
 	}

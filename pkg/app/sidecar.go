@@ -28,7 +28,7 @@ import (
 const (
 	// flushTimeoutAfterSignal limits that attempt when a signal has stopped the process.
 	flushTimeoutAfterSignal = 3 * time.Second
-	// flushTimeoutAfterFailure applies otherwise. It is short so that a failed process restarts soon.
+	// flushTimeoutAfterFailure applies to any other exit. It is short, for a quick restart.
 	flushTimeoutAfterFailure = 500 * time.Millisecond
 )
 
@@ -50,9 +50,9 @@ type sidecar struct {
 	kubeRegistry metrics.KubeRegistry
 	callMetrics  *driver.Metrics
 
-	// leader is nil until the election starts, and stays nil without leader election. It is set late
-	// because the Lease is named after the driver, so the driver must be connected first. That
-	// connection in turn consults the leader before it sends a call.
+	// leader is nil until the election starts, and stays nil without leader election. The CSI
+	// connection asks the leader before it sends a call. But the connection must exist first, because
+	// the Lease is named after the driver. So leader is set later, while other goroutines may read it.
 	leader atomic.Pointer[election.Leader]
 }
 
@@ -99,7 +99,7 @@ func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (
 
 // startHTTP starts the HTTP server. It runs before the driver is connected, so that probes are
 // answered and a wrong address is reported at once.
-func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer) (err error) {
+func (s *sidecar) startHTTP(ctx context.Context, gatherers ...prometheus.Gatherer) (err error) {
 	o := s.options.HTTP
 	if o.Endpoint() == "" {
 		return nil
@@ -109,7 +109,7 @@ func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer)
 	if err != nil {
 		return err
 	}
-	s.http.AddMetrics(metrics...)
+	s.http.AddMetrics(gatherers...)
 	// connectDriver and syncCaches replace these checks.
 	s.http.AddReady("driver", func() error { return errors.New("not connected yet") })
 	s.http.AddReady("caches", func() error { return errors.New("not synced yet") })
@@ -117,6 +117,7 @@ func (s *sidecar) startHTTP(ctx context.Context, metrics ...prometheus.Gatherer)
 	return nil
 }
 
+// addReady adds or replaces a check of /readyz. It does nothing without an HTTP server.
 func (s *sidecar) addReady(name string, check func() error) {
 	if s.http != nil {
 		s.http.AddReady(name, check)
@@ -125,17 +126,20 @@ func (s *sidecar) addReady(name string, check func() error) {
 
 // connectDriver waits indefinitely for the driver, and then keeps the connection up in the background.
 func (s *sidecar) connectDriver(ctx context.Context) (*driver.Driver, error) {
-	// Export the leader election metric while waiting, so that it shows that this process doesn't
-	// lead. The Lease's name is filled in once the driver has reported its own.
+	// Export the leader election metric already while waiting for the driver, to show that this process
+	// isn't the leader. The metric's label is the Lease's name, which comes from the driver's name, so
+	// setLock fills in the label later.
 	setLock := func(string) {}
 	if s.options.Election.Enabled {
 		setLock = election.ExpectElection()
 	}
+
 	d, err := driver.Connect(ctx, s.driverConfig())
 	if err != nil {
 		return nil, err
 	}
 	setLock(d.Identity().Name)
+
 	s.addReady("driver", func() error { return checkConnected(d) })
 	s.group.Go(ctx, "driver", func(ctx context.Context) error {
 		defer d.Close()
@@ -151,9 +155,9 @@ func checkConnected(d *driver.Driver) error {
 	return nil
 }
 
-// driverAwayLimit returns how long a leader waits for a disconnected driver before it exits, or
-// zero without leader election. A standby may have a working driver, and should not wait longer for
-// the Lease than if the leader had crashed.
+// driverAwayLimit returns how long the leader waits for a disconnected driver before it exits. Another
+// replica may have a working driver, and should get the Lease no later than if the leader had crashed.
+// Without leader election the result is zero, which means no limit.
 func (s *sidecar) driverAwayLimit() time.Duration {
 	if !s.options.Election.Enabled {
 		return 0
@@ -194,22 +198,23 @@ func (s *sidecar) driverConfig() driver.Config {
 // writeEvents writes events until ctx ends, and then flushes the pending ones within a time limit.
 // Lost events are logged, but are not returned as an error.
 func writeEvents(ctx context.Context, writer *events.Writer) error {
-	writing, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
-	written := make(chan error, 1)
-	go func() { written <- writer.Run(writing) }()
+	// The writer must outlive ctx, because it still has to send the pending events.
+	writerCtx, stopWriter := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopWriter()
+	writerResult := make(chan error, 1)
+	go func() { writerResult <- writer.Run(writerCtx) }()
 
 	<-ctx.Done()
 	timeout := flushTimeoutAfterFailure
 	if errors.Is(context.Cause(ctx), process.ErrSignal) {
 		timeout = flushTimeoutAfterSignal
 	}
-	flushing, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	flushCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	_ = writer.Flush(flushing) // writer.Run returns the same error.
+	_ = writer.Flush(flushCtx) // writer.Run returns the same error.
 
-	end()
-	if err := <-written; err != nil {
+	stopWriter()
+	if err := <-writerResult; err != nil {
 		klog.FromContext(ctx).Error(err, "Some events were not written")
 	}
 	return nil

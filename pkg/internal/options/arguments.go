@@ -29,9 +29,10 @@ func NoArguments(command *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q: %s; %s --help lists the commands", args[0], remedy, command.CommandPath())
 }
 
-// Trim prepares args for cobra. It drops empty arguments, which Helm charts may produce, and a
-// separate "true" or "false" after a boolean flag. As in external-provisioner, such a word is not the
-// flag's value. Trim records it so that Validate can warn about it.
+// Trim returns args without two kinds of arguments that cobra would reject:
+//   - Empty arguments, which Helm charts may produce.
+//   - A separate "true" or "false" after a boolean flag. As in external-provisioner, such a word is
+//     not the flag's value. Trim records the word in o, so that Validate can warn about it.
 func (o *Options) Trim(root *cobra.Command, args []string) []string {
 	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
 		return args // The shell wants to complete the last argument, which may be empty.
@@ -43,7 +44,7 @@ func (o *Options) Trim(root *cobra.Command, args []string) []string {
 			continue
 		}
 		kept = append(kept, args[i])
-		if args[i] == "--" {
+		if args[i] == "--" { // No flags follow.
 			return append(kept, slices.DeleteFunc(slices.Clone(args[i+1:]), isEmpty)...)
 		}
 
@@ -51,8 +52,11 @@ func (o *Options) Trim(root *cobra.Command, args []string) []string {
 		if flag == nil || i+1 == len(args) {
 			continue
 		}
+
+		// If the next argument belongs to this flag, handle it here, and skip it with i++. In pflag,
+		// NoOptDefVal is empty for a flag that needs a value, and "true" for a boolean flag.
 		if next := args[i+1]; flag.NoOptDefVal == "" {
-			kept = append(kept, next) // The flag needs a value, so keep even an empty one.
+			kept = append(kept, next) // This is the flag's value, so keep it even if it is empty.
 			i++
 		} else if next == "true" || next == "false" {
 			o.Flags.strayBools[flag.Name] = next
@@ -71,7 +75,7 @@ func flagOf(root *cobra.Command, arg string) *pflag.Flag {
 	}
 	for _, flags := range sets {
 		var flag *pflag.Flag
-		if name, long := strings.CutPrefix(arg, "--"); long {
+		if name, isLong := strings.CutPrefix(arg, "--"); isLong {
 			flag = flags.Lookup(name)
 		} else if len(arg) == 2 && arg[0] == '-' {
 			flag = flags.ShorthandLookup(arg[1:])
@@ -97,9 +101,20 @@ var removedFlags = map[string]string{
 
 // removedLoggingFlags are klog flags that external-provisioner used to have. They share one hint.
 var (
-	removedLoggingFlags = []string{"add_dir_header", "alsologtostderr", "legacy_stderr_threshold_behavior",
-		"log_backtrace_at", "log_dir", "log_file", "log_file_max_size", "logtostderr", "one_output",
-		"skip_headers", "skip_log_headers", "stderrthreshold"}
+	removedLoggingFlags = []string{
+		"add_dir_header",
+		"alsologtostderr",
+		"legacy_stderr_threshold_behavior",
+		"log_backtrace_at",
+		"log_dir",
+		"log_file",
+		"log_file_max_size",
+		"logtostderr",
+		"one_output",
+		"skip_headers",
+		"skip_log_headers",
+		"stderrthreshold",
+	}
 	removedLoggingHint = "remove it, the log goes to stderr; see -v, --vmodule and --logging-format"
 )
 
@@ -110,34 +125,38 @@ func WithHint(command *cobra.Command, err error) error {
 		return err
 	}
 
-	// pflag reads a long name after a single dash, such as -timeout, as a series of shorthands.
 	name := unknown.GetSpecifiedName()
-	if short, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(short) > 1 {
-		if name = short; command.Flags().Lookup(name) != nil {
+	// pflag reads a long name after a single dash, such as -timeout, as a series of one-letter flags,
+	// and reports only one unknown letter. In that case, name is replaced with the whole series.
+	if letters, _, _ := strings.Cut(unknown.GetSpecifiedShortnames(), "="); len(letters) > 1 {
+		if name = letters; command.Flags().Lookup(name) != nil {
 			return fmt.Errorf("unknown flag: -%s (use two dashes: --%s)", name, name)
 		}
 		err = fmt.Errorf("unknown flag: -%s", name)
 	}
-	if advice := replacement(command.Flags(), name); advice != "" {
+
+	if advice := adviceForUnknownFlag(command.Flags(), name); advice != "" {
 		return fmt.Errorf("%w (%s)", err, advice)
 	}
 	return err
 }
 
-// replacement returns advice on what to use instead of the named flag, or "" if it has none.
-func replacement(flags *pflag.FlagSet, name string) string {
+// adviceForUnknownFlag says what replaces a removed flag, or suggests flags with a similar name. It
+// returns "" if there is no advice.
+func adviceForUnknownFlag(flags *pflag.FlagSet, name string) string {
 	if advice, ok := removedFlags[name]; ok {
 		return advice
 	}
 	if slices.Contains(removedLoggingFlags, strings.ReplaceAll(name, "-", "_")) {
 		return removedLoggingHint
 	}
-	// cobra can suggest only commands, so make one for each flag.
-	names := &cobra.Command{SuggestionsMinimumDistance: 2}
+
+	// cobra can suggest only commands, so make a dummy command for each flag.
+	suggester := &cobra.Command{SuggestionsMinimumDistance: 2}
 	flags.VisitAll(func(f *pflag.Flag) {
-		names.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
+		suggester.AddCommand(&cobra.Command{Use: f.Name, Run: func(*cobra.Command, []string) {}})
 	})
-	if similar := names.SuggestionsFor(strings.ReplaceAll(name, "_", "-")); len(similar) > 0 {
+	if similar := suggester.SuggestionsFor(strings.ReplaceAll(name, "_", "-")); len(similar) > 0 {
 		return "did you mean --" + strings.Join(similar, " or --") + "?"
 	}
 	return ""

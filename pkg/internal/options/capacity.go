@@ -56,5 +56,5 @@ func (c *Capacity) validate(env Environment, f *Findings) {
 			"or disable owner references with --capacity-ownerref-level=-1")
 	}
 	f.Positive("capacity-poll-interval", c.PollInterval)
-	f.warnf(c.Workers == 0, "--capacity-threads=0: no storage capacity is published")
+	f.warnIf(c.Workers == 0, "--capacity-threads=0: no storage capacity is published")
 }

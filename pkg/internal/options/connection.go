@@ -50,7 +50,9 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 		"Set GOMAXPROCS from the CPU limit of the container and log it. The environment variable GOMAXPROCS takes precedence. Without either, "+
 			"one processor is used after startup, which is enough for hundreds of volumes per second.",
 		func(text string) (err error) {
-			if c.SetMaxProcs = true; text != "" { // Some manifests write "--automaxprocs=", which means true.
+			// Some manifests write "--automaxprocs=" with an empty value, which means true. So
+			// turn the option on first, and then parse the value if there is one.
+			if c.SetMaxProcs = true; text != "" {
 				if c.SetMaxProcs, err = strconv.ParseBool(text); err != nil {
 					return errors.New("want true or false")
 				}
@@ -65,12 +67,12 @@ func (c *Connection) validate(env Environment, f *Findings) {
 	if err := driver.CheckAddress(c.CSIAddress); err != nil {
 		f.Errorf("--csi-address: %w", err)
 	}
-	f.warnf(env.Kubeconfig != "" && c.Kubeconfig != "" && !c.AsKubectl,
+	f.warnIf(env.Kubeconfig != "" && c.Kubeconfig != "" && !c.AsKubectl,
 		"the environment variable KUBECONFIG (%s) overrides --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
 
 	gates, notes, err := features.Resolve(c.FeatureGates)
-	f.each("feature-gates", err)
+	f.addErrors("feature-gates", err)
 	f.Warnings = append(f.Warnings, notes...)
-	f.warnf(gates.ReleaseLeaderElectionOnExit,
+	f.warnIf(gates.ReleaseLeaderElectionOnExit,
 		"feature gate ReleaseLeaderElectionOnExit has no effect: the lease is always released on a clean shutdown")
 }

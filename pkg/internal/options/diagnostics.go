@@ -32,9 +32,9 @@ func (h *HTTP) addFlags(fs *pflag.FlagSet) {
 }
 
 func (h *HTTP) validate(_ Environment, f *Findings) {
-	f.warnf(h.MetricsAddress != "", "--metrics-address is deprecated: use --http-endpoint=%s", h.MetricsAddress)
+	f.warnIf(h.MetricsAddress != "", "--metrics-address is deprecated: use --http-endpoint=%s", h.MetricsAddress)
 	if h.Endpoint() == "" {
-		f.warnf(h.Pprof, "--enable-pprof has no effect without --http-endpoint")
+		f.warnIf(h.Pprof, "--enable-pprof has no effect without --http-endpoint")
 		return
 	}
 
@@ -95,7 +95,7 @@ func (t *Traces) validate(env Environment, f *Findings) {
 	// containers and may be meant for another SDK.
 	_, errs := t.config(env)
 	for _, err := range errs {
-		f.warnf(true, "no traces are exported: %v", err)
+		f.warnIf(true, "no traces are exported: %v", err)
 	}
 }
 

@@ -62,14 +62,17 @@ func (e *Election) validateLease(f *Findings) {
 }
 
 func (e *Election) validateDurations(f *Findings) {
-	if e.LeaseDuration < time.Second || e.LeaseDuration <= e.RenewDeadline || e.RetryPeriod <= 0 ||
+	if e.LeaseDuration < time.Second ||
+		e.LeaseDuration <= e.RenewDeadline ||
+		e.RetryPeriod <= 0 ||
 		e.RenewDeadline <= time.Duration(jitterFactor*float64(e.RetryPeriod)) {
 		f.Errorf("--leader-election-lease-duration (%s) must be at least 1s and above --leader-election-renew-deadline (%s), which must be above 1.2 times --leader-election-retry-period (%s), which must be above zero",
 			e.LeaseDuration, e.RenewDeadline, e.RetryPeriod)
 	}
 
-	seconds := e.LeaseDuration.Truncate(time.Second)
-	f.warnf(e.LeaseDuration > e.RenewDeadline && e.RenewDeadline >= seconds,
+	// Warn if the lease duration exceeds the renew deadline only by its fraction of a second.
+	storedDuration := e.LeaseDuration.Truncate(time.Second)
+	f.warnIf(e.LeaseDuration > e.RenewDeadline && e.RenewDeadline >= storedDuration,
 		"a Lease stores whole seconds, so other replicas wait %s instead of %s, which does not exceed the renew deadline of %s",
-		seconds, e.LeaseDuration, e.RenewDeadline)
+		storedDuration, e.LeaseDuration, e.RenewDeadline)
 }

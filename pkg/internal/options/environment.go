@@ -30,7 +30,7 @@ type Environment struct {
 	// AccountPod is the pod to which the service account's token is bound.
 	AccountPod process.Pod
 
-	// The OpenTelemetry SDK does not read these standard variables itself. Only tracing uses them.
+	// The sidecar interprets these standard variables for tracing itself, not through the SDK.
 	otlpHeaders     string // OTEL_EXPORTER_OTLP_TRACES_HEADERS, else OTEL_EXPORTER_OTLP_HEADERS
 	otlpCertificate string // OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE, else OTEL_EXPORTER_OTLP_CERTIFICATE
 	traceSampler    string // OTEL_TRACES_SAMPLER

@@ -22,15 +22,15 @@ func (f *Findings) Errorf(format string, args ...any) {
 	f.Errs = append(f.Errs, fmt.Errorf(format, args...))
 }
 
-// warnf adds a warning if the condition is true.
-func (f *Findings) warnf(condition bool, format string, args ...any) {
+// warnIf adds a warning if the condition is true.
+func (f *Findings) warnIf(condition bool, format string, args ...any) {
 	if condition {
 		f.Warnings = append(f.Warnings, fmt.Sprintf(format, args...))
 	}
 }
 
-// each adds err for the flag, unless it is nil. An error from errors.Join is split into its parts.
-func (f *Findings) each(flag string, err error) {
+// addErrors adds err, if it isn't nil, for the flag. An error from errors.Join is split into its parts.
+func (f *Findings) addErrors(flag string, err error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		for _, one := range joined.Unwrap() {
 			f.Errorf("--%s: %w", flag, one)
@@ -60,8 +60,8 @@ func (f *Findings) Namespace(flag, name string) {
 	}
 }
 
-// limits checks the values of the flags --<prefix>-qps and --<prefix>-burst.
-func (f *Findings) limits(prefix string, limits cluster.Limits) {
+// checkLimits checks the values of the flags --<prefix>-qps and --<prefix>-burst.
+func (f *Findings) checkLimits(prefix string, limits cluster.Limits) {
 	if err := limits.Validate(); err != nil {
 		f.Errorf("--%s-qps=%v with --%s-burst=%d: %w", prefix, limits.QPS, prefix, limits.Burst, err)
 	}

@@ -14,8 +14,8 @@ import (
 )
 
 // operationLeases returns the client for the Leases in which the sidecar records unfinished
-// CreateVolume operations. If their namespace does not exist, it tries no other one, because a later
-// process might then look for the records in the wrong place.
+// CreateVolume operations. The client never falls back to another namespace, because a later process
+// might then look for the records in the wrong place.
 func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.LeaseInterface {
 	leases := clients.Operations.CoordinationV1().Leases(o.LeaseNamespace())
 	if o.Election.Namespace != "" {
@@ -24,13 +24,14 @@ func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.L
 	return podNamespaceLeases{leases}
 }
 
-// podNamespaceLeases is the client for Leases that default to the pod's namespace. In a hosted
-// cluster, the pod runs elsewhere and that namespace may not exist.
+// podNamespaceLeases is the Lease client for the pod's own namespace, which is the default. With a
+// hosted control plane, the pod runs in another cluster, so the API server may lack that namespace.
 type podNamespaceLeases struct {
 	coordinationclient.LeaseInterface
 }
 
-// Create wraps apierr.ErrNoPodNamespace if the namespace does not exist. No other verb reveals that.
+// Create creates a Lease. If the namespace doesn't exist, the error wraps apierr.ErrNoPodNamespace.
+// Only Create can tell, because for other verbs NotFound may refer to the Lease itself.
 func (l podNamespaceLeases) Create(
 	ctx context.Context, lease *coordinationv1.Lease, opts metav1.CreateOptions,
 ) (*coordinationv1.Lease, error) {

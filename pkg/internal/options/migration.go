@@ -9,16 +9,16 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// migrated reports whether the named CSI driver replaces an in-tree volume plugin (CSI migration).
-func migrated(driverName string) bool { return inTreeName(driverName) != "" }
+// replacesInTreePlugin reports whether CSI migration redirects an in-tree plugin to the named driver.
+func replacesInTreePlugin(driverName string) bool { return inTreeName(driverName) != "" }
 
 // inTreeName returns the name of the in-tree plugin that the driver replaces, or "" if there is none.
 func inTreeName(driverName string) string {
-	translator := csitranslation.New()
-	if !translator.IsMigratedCSIDriverByName(driverName) {
+	lib := csitranslation.New()
+	if !lib.IsMigratedCSIDriverByName(driverName) {
 		return ""
 	}
-	name, err := translator.GetInTreeNameFromCSIName(driverName)
+	name, err := lib.GetInTreeNameFromCSIName(driverName)
 	if err != nil {
 		return ""
 	}

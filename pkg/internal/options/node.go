@@ -34,7 +34,7 @@ func (n *Node) addFlags(fs *pflag.FlagSet) {
 }
 
 func (n *Node) validate(env Environment, f *Findings) {
-	f.warnf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup has no effect without --node-deployment")
+	f.warnIf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup has no effect without --node-deployment")
 	if !n.Enabled {
 		return
 	}
@@ -43,7 +43,7 @@ func (n *Node) validate(env Environment, f *Findings) {
 	}
 	f.notNegative("node-deployment-base-delay", n.BaseDelay)
 	f.notNegative("node-deployment-max-delay", n.MaxDelay)
-	f.warnf(n.MaxDelay < n.BaseDelay,
+	f.warnIf(n.MaxDelay < n.BaseDelay,
 		"--node-deployment-max-delay (%s) is below --node-deployment-base-delay (%s): most attempts to take a PVC do not wait",
 		n.MaxDelay, n.BaseDelay)
 }

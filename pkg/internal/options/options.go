@@ -56,7 +56,8 @@ type Group interface {
 type Flags struct {
 	// sets has one FlagSet for each section of the help.
 	sets []*pflag.FlagSet
-	// strayBools maps the name of a boolean flag to the "true" or "false" that followed it without "=".
+	// strayBools has the boolean flags that were followed by a separate "true" or "false", as in
+	// "--flag false". It maps the name of the flag to that word, which has no effect.
 	strayBools map[string]string
 }
 
@@ -136,16 +137,22 @@ func (o *Options) capacityLimits() cluster.Limits {
 	return o.limitsOf("kube-api-capacity", o.Capacity.Limits, cluster.CentralLimits.Capacity, cluster.FleetLimits.Capacity)
 }
 
-// limitsOf returns the effective values of --<prefix>-qps and --<prefix>-burst. The flags default to
-// the limits for a central sidecar. An unset flag takes the lower per-node default instead in two
-// cases: in node deployment, where the requests of all nodes add up, and if only the other flag is
-// set, as in external-provisioner.
+// limitsOf returns the effective values of --<prefix>-qps and --<prefix>-burst, whose parsed values
+// are in limits. The flags default to central, the limits for a sidecar that serves the whole cluster.
+// A flag that isn't set gets the lower default from perNode in two cases:
+//   - A sidecar runs on every node (--node-deployment), so the requests of all nodes add up.
+//   - Only the other flag of the pair is set. The flag then behaves as in external-provisioner.
 func (o *Options) limitsOf(prefix string, limits, central, perNode cluster.Limits) cluster.Limits {
 	qpsSet := o.IsSet(prefix + "-qps")
 	burstSet := o.IsSet(prefix + "-burst")
-	if !qpsSet && limits.QPS != central.QPS || !burstSet && limits.Burst != central.Burst {
-		return limits // A value changed without its flag, so an embedding program has set it.
+
+	// If a value differs from its default although its flag isn't set, a program that embeds the
+	// sidecar has chosen the limits.
+	if !qpsSet && limits.QPS != central.QPS ||
+		!burstSet && limits.Burst != central.Burst {
+		return limits
 	}
+
 	if !qpsSet && (o.Node.Enabled || burstSet) {
 		limits.QPS = perNode.QPS
 	}
@@ -158,43 +165,48 @@ func (o *Options) limitsOf(prefix string, limits, central, perNode cluster.Limit
 // Validate checks the options and the environment without any I/O. It returns one-line warnings, and
 // all errors joined into one.
 func (o *Options) Validate() (warnings []string, err error) {
-	var f Findings
+	var findings Findings
 	for _, flag := range slices.Sorted(maps.Keys(o.Flags.strayBools)) {
 		word := o.Flags.strayBools[flag]
-		f.warnf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or remove it", word, flag, flag, word)
+		findings.warnIf(true, "%q after --%s is ignored, and the flag is true: write --%s=%s, or remove it",
+			word, flag, flag, word)
 	}
+
 	for _, group := range o.groups() {
-		group.validate(o.Environment, &f)
+		group.validate(o.Environment, &findings)
 	}
 	for _, err := range logsapi.Validate(o.Logging, nil, nil) {
-		f.Errorf("logging configuration: %w", err)
+		findings.Errorf("logging configuration: %w", err)
 	}
-	o.validateCombinations(&f)
-	return f.Warnings, errors.Join(f.Errs...)
+	o.validateCombinations(&findings)
+	return findings.Warnings, errors.Join(findings.Errs...)
 }
 
 // validateCombinations checks what depends on several groups, or on which flags are set.
 func (o *Options) validateCombinations(f *Findings) {
-	f.limits("kube-api", o.provisioningLimits())
+	f.checkLimits("kube-api", o.provisioningLimits())
 	if o.Capacity.Enabled {
-		f.limits("kube-api-capacity", o.capacityLimits())
+		f.checkLimits("kube-api-capacity", o.capacityLimits())
 	}
 	if o.Node.Enabled && o.Node.Cleanup && !o.Election.Enabled {
-		o.Election.validateLease(f) // The Lease of the node cleanup uses the same namespace and labels.
+		// The Lease of the node cleanup uses the namespace and labels of leader election, which
+		// Election.validate checks only if leader election is enabled.
+		o.Election.validateLease(f)
 	}
 
-	f.warnf(o.Node.Enabled && o.Election.Enabled,
+	f.warnIf(o.Node.Enabled && o.Election.Enabled,
 		"--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
-	f.warnf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
+	f.warnIf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
 		"--volume-name-max-length has no effect without --volume-name-template")
-	f.warnf(o.IsSet("provisioning-marker-delay"),
+	f.warnIf(o.IsSet("provisioning-marker-delay"),
 		"--provisioning-marker-delay has no effect: PVCs are no longer marked. Remove it, and see --operation-leases")
 }
 
 // addLogging adds the logging flags of component-base with shorter usage texts.
 func addLogging(logging *logsapi.LoggingConfiguration, fs *pflag.FlagSet) {
 	logsapi.AddFlags(logging, fs)
-	// As in external-provisioner, --feature-gates does not offer the gate that the alpha flags need.
+	// The alpha logging flags need a feature gate. As in external-provisioner, --feature-gates doesn't
+	// offer that gate, so these flags can't be changed.
 	const alpha = "Alpha. Only the default value is accepted."
 	for name, usage := range map[string]string{
 		"logging-format":            "Log format: text or json.",

@@ -81,35 +81,35 @@ func (p *Provisioning) validate(_ Environment, f *Findings) {
 		if err := template.Check(p.VolumeNameUUIDLength); err != nil {
 			f.Errs = append(f.Errs, err)
 		}
-		f.warnf(template.MaxLength > maxCSINameLength,
+		f.warnIf(template.MaxLength > maxCSINameLength,
 			"--volume-name-max-length=%d is more than the %d bytes that CSI allows for a name: the driver may reject a longer name, or cut off the UID at its end",
 			template.MaxLength, maxCSINameLength)
 	}
 
 	f.notNegative("delete-delay", p.DeleteDelay)
-	f.warnf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
+	f.warnIf(p.VolumeNameUUIDLength > 32, "--volume-name-uuid-length=%d means 32: a UID has no more digits",
 		p.VolumeNameUUIDLength)
 	for _, namespace := range p.DeletionSecretNamespaces {
 		f.Namespace("deletion-secret-namespaces", namespace)
 	}
 
-	for _, keys := range []struct {
+	for _, list := range []struct {
 		flag     string
 		patterns []string
-		// dropped reports whether every key that matches the pattern is skipped.
-		dropped func(pattern string) bool
+		// isSkipped reports whether the pattern matches only keys that the sidecar never passes on.
+		isSkipped func(pattern string) bool
 	}{
 		{"create-metadata-annotations", p.CreateAnnotations, volume.NeverSentToDriver},
 		{"create-metadata-labels", p.CreateLabels, volume.NeverSentToDriver},
 		{"pv-copy-annotations", p.CopyAnnotations, volume.NeverCopiedToPV},
 		{"pv-copy-labels", p.CopyLabels, volume.NeverCopiedToPV},
 	} {
-		_, err := volume.ParseKeys(keys.patterns)
-		f.each(keys.flag, err)
-		for _, pattern := range keys.patterns {
-			f.warnf(keys.dropped(pattern),
+		_, err := volume.ParseKeys(list.patterns)
+		f.addErrors(list.flag, err)
+		for _, pattern := range list.patterns {
+			f.warnIf(list.isSkipped(pattern),
 				"--%s: %q has no effect: keys that belong to Kubernetes or csi-provisioner are skipped",
-				keys.flag, pattern)
+				list.flag, pattern)
 		}
 	}
 }

@@ -27,8 +27,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Gates returns the resolved feature gates. Like the methods below, it turns the options into the
-// configuration that a part of the sidecar needs. It ignores errors, which Validate reports.
+// The methods in this file turn the options into the configuration of each part of the sidecar.
+
+// Gates returns the resolved feature gates. It ignores errors, because Validate reports them.
 func (o *Options) Gates() features.Gates {
 	gates, _, _ := features.Resolve(o.Connection.FeatureGates)
 	return gates
@@ -52,8 +53,9 @@ func (o *Options) PodNamespace() string {
 	return cmp.Or(o.Environment.PodNamespace, o.Environment.AccountNamespace, metav1.NamespaceDefault)
 }
 
-// Holder returns this process's identity for Leases. The identity is valid even with an error, which
-// explains why the Leases of this pod's earlier processes can be taken over only after they expire.
+// Holder returns this process's identity for Leases. It also tries to take a lock within the pod,
+// which proves that earlier holders of the lock have exited. If that fails, Holder returns a valid
+// identity and an error. Leases of the pod's earlier processes must then expire before a takeover.
 func (o *Options) Holder(driverName string) (election.Holder, error) {
 	env := &o.Environment
 	return election.NewHolder(driverName, election.PodName(env.PodName, env.AccountPod.Name, env.Hostname),
@@ -64,7 +66,7 @@ func (o *Options) Holder(driverName string) (election.Holder, error) {
 // create and delete volumes.
 func (o *Options) Settings(identity driver.Identity) (provisioning.Settings, error) {
 	var errs []error
-	keys := func(patterns []string) volume.Keys {
+	parseKeys := func(patterns []string) volume.Keys {
 		parsed, err := volume.ParseKeys(patterns)
 		errs = append(errs, err)
 		return parsed
@@ -75,14 +77,14 @@ func (o *Options) Settings(identity driver.Identity) (provisioning.Settings, err
 	s := p.Settings
 	s.Driver = identity.Name
 	s.InTree = inTreeName(identity.Name)
-	s.Identity = o.identity(identity.Name)
+	s.Identity = o.newProcessName(identity.Name)
 	s.Capabilities = CapabilitiesOf(identity, gates)
 	s.CrossNamespace = gates.CrossNamespaceVolumeDataSource
 
-	s.CreateMetadata.Annotations = keys(p.CreateAnnotations)
-	s.CreateMetadata.Labels = keys(p.CreateLabels)
-	s.CopyToPV.Annotations = keys(p.CopyAnnotations)
-	s.CopyToPV.Labels = keys(p.CopyLabels)
+	s.CreateMetadata.Annotations = parseKeys(p.CreateAnnotations)
+	s.CreateMetadata.Labels = parseKeys(p.CreateLabels)
+	s.CopyToPV.Annotations = parseKeys(p.CopyAnnotations)
+	s.CopyToPV.Labels = parseKeys(p.CopyLabels)
 	return s, errors.Join(errs...)
 }
 
@@ -102,18 +104,19 @@ func CapabilitiesOf(identity driver.Identity, gates features.Gates) provisioning
 	}
 }
 
-// identity returns a unique name for this process, which is stored in the volume attributes of PVs.
-func (o *Options) identity(driverName string) string {
-	identity := fmt.Sprintf("%d-%d-%s", time.Now().UnixMilli(),
+// newProcessName returns a unique name for this process, for the volume attributes of its PVs.
+func (o *Options) newProcessName(driverName string) string {
+	name := fmt.Sprintf("%d-%d-%s", time.Now().UnixMilli(),
 		rand.IntN(10000), driverName) //nolint:gosec // The number only tells processes apart.
 	if o.Node.Enabled {
-		identity += "-" + o.Environment.NodeName
+		name += "-" + o.Environment.NodeName
 	}
-	return identity
+	return name
 }
 
-// Spread returns the period over which the sidecars of all nodes stagger a write that only one of
-// them needs to make. It is zero without --node-deployment.
+// Spread returns the period over which sidecars stagger a write that only one of them needs to make.
+// With --node-deployment, the sidecars of all nodes would otherwise make that write at the same time.
+// Without that flag, the period is zero.
 func (o *Options) Spread() time.Duration {
 	if o.Node.Enabled {
 		return 10 * time.Second
@@ -121,18 +124,20 @@ func (o *Options) Spread() time.Duration {
 	return 0
 }
 
-// Address returns how to reach the API server. For the sidecar, the KUBECONFIG variable overrides
-// --kubeconfig. With AsKubectl, the flag wins, as it does in kubectl.
+// Address returns how to reach the API server.
 func (o *Options) Address() cluster.Address {
 	c := &o.Connection
 	env := &o.Environment
 	a := cluster.Address{Master: c.Master, Context: c.Context, As: c.As}
 	switch {
 	case env.Kubeconfig != "" && (c.Kubeconfig == "" || !c.AsKubectl):
+		// In the sidecar, the KUBECONFIG variable overrides --kubeconfig. The diagnostic commands set
+		// AsKubectl, which makes the flag win, as it does in kubectl.
 		a.Kubeconfigs = slices.DeleteFunc(filepath.SplitList(env.Kubeconfig), isEmpty)
 	case c.Kubeconfig != "":
 		a.Kubeconfigs = []string{c.Kubeconfig}
 	case c.AsKubectl && c.Master == "" && !env.InCluster && env.Home != "":
+		// Nothing else selects a cluster, so use kubectl's default file.
 		a.Kubeconfigs = []string{filepath.Join(env.Home, ".kube", "config")}
 	}
 	return a
@@ -152,8 +157,8 @@ func (o *Options) Tracer(ctx context.Context) (*trace.Tracer, error) {
 }
 
 // hasOperationsConnection reports whether the Leases that record CreateVolume operations get their
-// own connection to the API server. In node deployment they don't, because there are many sidecars
-// and none has large bursts.
+// own connection to the API server. With --node-deployment they don't, because there are many
+// sidecars, and none of them writes many Leases at once.
 func (o *Options) hasOperationsConnection() bool { return !o.Node.Enabled }
 
 // Clients returns the clients of the API server, each with its rate limit.
@@ -184,13 +189,13 @@ func (o *Options) DriverConfig() driver.Config {
 		Address:  o.Connection.CSIAddress,
 		Timeout:  o.Work.Timeout,
 		Timeouts: o.Work.Timeouts,
-		Migrated: migrated,
+		Migrated: replacesInTreePlugin,
 		Node:     o.Node.Enabled,
 	}
 }
 
-// OperationsConfig describes the Leases that record CreateVolume operations, except for their holder.
-// They are in the leader Lease's namespace, even if leader election is disabled.
+// OperationsConfig configures the Leases that record CreateVolume operations. The caller must add the
+// holder's identity. The Leases are in LeaseNamespace, even if leader election is disabled.
 func (o *Options) OperationsConfig(clients *cluster.Clients, driverName string) *operations.Config {
 	return &operations.Config{
 		Leases:    o.operationLeases(clients),

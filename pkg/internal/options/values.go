@@ -25,7 +25,7 @@ func countVar(fs *pflag.FlagSet, n *int, name string, value int, usage string) {
 
 // Set accepts decimal, hexadecimal, octal and binary numbers.
 func (c *count) Set(text string) error {
-	n, err := strconv.ParseUint(text, 0, 31)
+	n, err := strconv.ParseUint(text, 0, 31) // 31 bits fit in an int on every platform.
 	if err != nil {
 		return errors.Unwrap(err) // pflag's message already quotes the text.
 	}

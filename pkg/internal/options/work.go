@@ -70,8 +70,8 @@ func (w *Work) validate(_ Environment, f *Findings) {
 	f.notNegative("shutdown-drain-timeout", w.DrainTimeout)
 	f.Positive("retry-interval-start", w.RetryStart)
 	f.Positive("retry-interval-max", w.RetryMax)
-	f.warnf(w.MissingWorkers() != "", "%s", w.MissingWorkers())
-	f.warnf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
+	f.warnIf(w.MissingWorkers() != "", "%s", w.MissingWorkers())
+	f.warnIf(w.CloneWorkers == 0, "--cloning-protection-threads=0: the finalizers on sources of clones are never removed")
 }
 
 // MissingWorkers returns a warning if PVCs or PersistentVolumes have no workers, and "" otherwise.

@@ -12,8 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
-// Sidecar holds the options of a sidecar that runs in another process, as a diagnostic command such
-// as check reconstructs them. The settings for reaching the API server are the command's own.
+// Sidecar holds the options of a sidecar that runs in another process. A diagnostic command such as
+// check reconstructs them from the sidecar's arguments. The settings for reaching the API server are
+// those of the command.
 type Sidecar struct {
 	*Options
 	// Unresolved lists the flags and variables whose values are unknown. Such a flag keeps its default.
@@ -22,9 +23,9 @@ type Sidecar struct {
 	OwnKubeconfig bool
 }
 
-// OfSidecar returns the options that a sidecar in a pod gets from its arguments and environment.
-// Flags that are set in o override the sidecar's. It returns an error if the sidecar could not parse
-// its command line. Call Validate to find other mistakes.
+// OfSidecar returns the options that a sidecar in a pod gets from its arguments and environment. o has
+// the options of the diagnostic command, and a flag that is set there overrides the sidecar's flag.
+// OfSidecar fails if the sidecar could not parse its command line. Validate finds other mistakes.
 func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 	var unresolved []error
 	getenv := func(name string) string {
@@ -53,8 +54,8 @@ func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
 }
 
 // OfArguments is like OfSidecar, but takes a command line without the program's name. It skips each
-// value for which unresolved returns an error, such as a $(VAR) whose value isn't known.
-func (o *Options) OfArguments(args []string, env Environment, unresolved func(string) error) (*Sidecar, error) {
+// value for which checkResolved returns an error, such as a $(VAR) whose value isn't known.
+func (o *Options) OfArguments(args []string, env Environment, checkResolved func(string) error) (*Sidecar, error) {
 	s := &Sidecar{Options: New(env)}
 	s.Version = o.Version
 	command := &cobra.Command{Use: RunCommand}
@@ -63,17 +64,21 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 	flags := command.Flags()
 	s.AddFlags(flags)
 
-	known := func(value string) bool { return unresolved(value) == nil }
-	skip := func(what, value string) bool {
-		err := unresolved(value)
+	isKnown := func(value string) bool { return checkResolved(value) == nil }
+	// recordIfUnknown adds an unknown value to s.Unresolved, and returns true if it did.
+	recordIfUnknown := func(what, value string) bool {
+		err := checkResolved(value)
 		if err != nil {
 			s.Unresolved = append(s.Unresolved, fmt.Errorf("%s: %w", what, err))
 		}
 		return err != nil
 	}
+
 	err := flags.ParseAll(s.Trim(root, args), func(flag *pflag.Flag, value string) error {
-		// An unknown value isn't recorded as unresolved if the caller overrides the flag anyway.
-		if o.IsSet(flag.Name) && !known(value) || skip("--"+flag.Name, value) {
+		// Skip a flag whose value is unknown. If the diagnostic command overrides the flag, the value
+		// doesn't matter, so it isn't recorded as unresolved.
+		if o.IsSet(flag.Name) && !isKnown(value) ||
+			recordIfUnknown("--"+flag.Name, value) {
 			return nil
 		}
 		return flags.Set(flag.Name, value)
@@ -82,7 +87,10 @@ func (o *Options) OfArguments(args []string, env Environment, unresolved func(st
 		return nil, WithHint(command, err)
 	}
 
-	stray := slices.DeleteFunc(flags.Args(), func(arg string) bool { return arg == RunCommand || skip(arg, arg) })
+	// The sidecar rejects positional arguments except "run". An unknown one may really be a flag.
+	stray := slices.DeleteFunc(flags.Args(), func(arg string) bool {
+		return arg == RunCommand || recordIfUnknown(arg, arg)
+	})
 	if err := NoArguments(command, stray); err != nil {
 		return nil, err
 	}
@@ -119,6 +127,7 @@ func (o *Options) copyGiven(to *pflag.FlagSet) error {
 			case !flag.Changed:
 				// A default must not override the value from the sidecar's arguments.
 			case isList:
+				// Set would append to the sidecar's list instead of replacing it.
 				errs = append(errs, to.Lookup(flag.Name).Value.(pflag.SliceValue).Replace(list.GetSlice()))
 			default:
 				errs = append(errs, to.Set(flag.Name, flag.Value.String()))
@@ -138,6 +147,6 @@ func (o *Options) AdoptCluster(args []string) {
 	flags.ParseErrorsAllowlist.UnknownFlags = true
 	flags.StringVar(&o.Connection.Kubeconfig, "kubeconfig", "", "")
 	flags.StringVar(&o.Connection.Master, "master", "", "")
-	_ = flags.Parse(args) // The sidecar has already accepted these arguments.
-	o.Connection.AsKubectl = false
+	_ = flags.Parse(args)          // The sidecar has already accepted these arguments.
+	o.Connection.AsKubectl = false // As in the sidecar, KUBECONFIG overrides --kubeconfig.
 }
