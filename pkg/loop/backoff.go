@@ -7,9 +7,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 )
 
-// rateLimiter is a workqueue.TypedRateLimiter with exponential backoff. client-go's rate limiters
-// have no jitter, and can't share their state. Sharing is needed so that the delay of a key keeps
-// growing when Requeue and RequeueBusy alternate.
+// rateLimiter is a workqueue.TypedRateLimiter with exponential backoff. It replaces client-go's
+// rate limiters, which have no jitter and can't share their state. The limiters of Requeue and
+// RequeueBusy must share it, so that the delay of a key keeps growing when the two alternate.
 type rateLimiter[K comparable] struct {
 	retries *retries[K]
 	growth  growth
@@ -34,10 +34,11 @@ type growth struct {
 func (g growth) grow(mean float64) float64 { return max(1, mean*g.factor) }
 
 // delay returns a random delay between start and limit that deviates from the mean by up to half.
-// With less jitter, keys that failed together would retry in waves, and none would notice a
+// With less jitter, keys that failed together would retry in waves, and no key would notice a
 // recovery between two waves.
 func (g growth) delay(mean float64) time.Duration {
 	longest := backoff.Scale(g.start, g.limit, mean*1.5)
+	// The lower bound stops growing at three quarters of limit, so that long delays keep some jitter.
 	shortest := backoff.Scale(g.start, g.limit/4*3, mean*0.5)
 	shortest = min(max(shortest, g.start), longest)
 	return jitter.Around(backoff.Scale(g.start, g.limit, mean), shortest, longest)

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// Flow says on whose behalf a key is processed, so that workers are shared fairly. StorageClasses
-// take turns. Within a class, first attempts go before retries, and namespaces take turns.
+// Flow says on whose behalf a key of the workqueue is processed, so that workers are shared fairly.
+// StorageClasses take turns. Within a class, first attempts go before retries, and namespaces take
+// turns.
 type Flow struct {
 	Class     string
 	Namespace string
@@ -15,34 +16,36 @@ type Flow struct {
 	Background bool
 }
 
-// ticket is a key that is waiting for a worker, or is being processed.
-type ticket[K comparable] struct {
+// job is a key that is waiting for a worker, or is being processed.
+type job[K comparable] struct {
 	key  K
 	flow Flow
-	// retry reports whether the key has failed before.
-	retry  bool
-	queued time.Time
+	// isRetry reports whether the key has failed before.
+	isRetry  bool
+	queuedAt time.Time
 }
 
 // fairQueue decides which key gets the next worker. It is the workqueue.Queue of a Loop.
 //
-// A workqueue's Get can wait only for a key, not for a free worker or a paused class. So the one
-// goroutine that calls Get first waits in assign, and Pop then returns the key that assign chose.
+// A workqueue's Get can wait for a key, but not for a free worker or for a paused class. So the
+// goroutine that calls Get first calls assign, which waits for those and chooses a key. Get then
+// calls Pop, which returns the chosen key.
 type fairQueue[K comparable] struct {
 	workers int
 	flowOf  func(K) Flow
 	retries *retries[K]
 
+	// mu guards all fields below.
 	mu sync.Mutex
 	// changed is signaled when a waiting key may be able to start.
 	changed sync.Cond
 	closed  bool
-	// order holds the waiting tickets in the order in which they get a worker.
-	order line[*ticket[K]]
-	// waiting holds the same tickets by key.
-	waiting map[K]*ticket[K]
-	// assigned is the ticket that assign has chosen, until Pop returns its key.
-	assigned *ticket[K]
+	// order holds the waiting jobs in the order in which they get a worker.
+	order line[*job[K]]
+	// waiting holds the same jobs by key.
+	waiting map[K]*job[K]
+	// assigned is the job that assign has chosen, until Pop returns its key.
+	assigned *job[K]
 
 	// The following fields count the occupied workers: in total, for background keys, and by class.
 	busy           int
@@ -55,58 +58,60 @@ func newFairQueue[K comparable](workers int, flowOf func(K) Flow, retries *retri
 		workers:     workers,
 		flowOf:      flowOf,
 		retries:     retries,
-		waiting:     map[K]*ticket[K]{},
+		waiting:     map[K]*job[K]{},
 		busyByClass: map[string]int{},
 	}
 	q.changed.L = &q.mu
 
-	q.order = &priority[*ticket[K]]{
-		isLow: func(t *ticket[K]) bool { return t.flow.Background },
+	// The order has four levels: foreground before background, then by class, attempt and namespace.
+	q.order = &priority[*job[K]]{
+		isLow: func(j *job[K]) bool { return j.flow.Background },
 		high:  byClass[K](q.classPaused),
 		low:   byClass[K](q.backgroundPaused),
 	}
 	return q
 }
 
-func byClass[K comparable](paused func(class string) bool) line[*ticket[K]] {
-	return &roundRobin[string, *ticket[K]]{
-		groupOf: func(t *ticket[K]) string { return t.flow.Class },
+func byClass[K comparable](paused func(class string) bool) line[*job[K]] {
+	return &roundRobin[string, *job[K]]{
+		groupOf: func(j *job[K]) string { return j.flow.Class },
 		newLine: byAttempt[K],
 		paused:  paused,
 	}
 }
 
-func byAttempt[K comparable]() line[*ticket[K]] {
-	return &priority[*ticket[K]]{
-		isLow: func(t *ticket[K]) bool { return t.retry },
+func byAttempt[K comparable]() line[*job[K]] {
+	return &priority[*job[K]]{
+		isLow: func(j *job[K]) bool { return j.isRetry },
 		high:  byNamespace[K](),
 		low:   byNamespace[K](),
 	}
 }
 
-func byNamespace[K comparable]() line[*ticket[K]] {
-	return &roundRobin[string, *ticket[K]]{
-		groupOf: func(t *ticket[K]) string { return t.flow.Namespace },
-		newLine: func() line[*ticket[K]] { return &fifo[*ticket[K]]{} },
+func byNamespace[K comparable]() line[*job[K]] {
+	return &roundRobin[string, *job[K]]{
+		groupOf: func(j *job[K]) string { return j.flow.Namespace },
+		newLine: func() line[*job[K]] { return &fifo[*job[K]]{} },
 	}
 }
 
-// classPaused reports whether the class must leave the free workers to others because it is stalled
-// (its calls to the driver time out). The stalled classes together must leave a tenth of the
-// workers, because two classes with separate limits could take them all. The caller must hold mu.
+// classPaused reports whether the class must leave the free workers to other classes. That applies
+// only to a stalled class, which is a class whose driver calls time out. All stalled classes share
+// one limit, which leaves a tenth of the workers to the rest. With separate limits, two stalled
+// classes could take all workers. The caller must hold mu.
 func (q *fairQueue[K]) classPaused(class string) bool {
 	limit := max(1, q.workers-max(1, q.workers/10))
-	if q.busy < limit || !q.retries.stalled(class) {
+	if q.busy < limit || !q.retries.isStalled(class) {
 		return false
 	}
 
-	stalled := 0
+	stalledWorkers := 0
 	for other, busy := range q.busyByClass {
-		if q.retries.stalled(other) {
-			stalled += busy
+		if q.retries.isStalled(other) {
+			stalledWorkers += busy
 		}
 	}
-	return stalled >= limit
+	return stalledWorkers >= limit
 }
 
 // backgroundPaused is like classPaused, but also applies the limit for background keys.
@@ -116,23 +121,24 @@ func (q *fairQueue[K]) backgroundPaused(class string) bool {
 
 // Push implements workqueue.Queue.
 func (q *fairQueue[K]) Push(key K) {
-	t := &ticket[K]{key: key, flow: q.flowOf(key), retry: q.retries.hasFailed(key), queued: time.Now()}
+	j := &job[K]{key: key, flow: q.flowOf(key), isRetry: q.retries.hasFailed(key), queuedAt: time.Now()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting[key] = t
-	q.order.push(t)
+	q.waiting[key] = j
+	q.order.push(j)
 	q.changed.Signal()
 }
 
-// Touch implements workqueue.Queue. The key keeps its position unless its flow has changed.
+// Touch implements workqueue.Queue, and is called when a queued key is added again. The key keeps
+// its position unless its flow has changed.
 func (q *fairQueue[K]) Touch(key K) {
 	flow := q.flowOf(key)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if t := q.waiting[key]; t != nil && t.flow != flow {
-		q.order.remove(t)
-		t.flow = flow
-		q.order.push(t)
+	if j := q.waiting[key]; j != nil && j.flow != flow {
+		q.order.remove(j)
+		j.flow = flow
+		q.order.push(j)
 		q.changed.Signal()
 	}
 }
@@ -147,7 +153,7 @@ func (q *fairQueue[K]) Len() int {
 	return len(q.waiting)
 }
 
-// Pop implements workqueue.Queue.
+// Pop implements workqueue.Queue. It must be called after assign has chosen a key.
 func (q *fairQueue[K]) Pop() K {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -158,30 +164,31 @@ func (q *fairQueue[K]) Pop() K {
 
 // assign waits until a key may start, and reserves a worker for it until release is called. It
 // returns false after shutDown.
-func (q *fairQueue[K]) assign() (*ticket[K], bool) {
+func (q *fairQueue[K]) assign() (*job[K], bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for ; !q.closed; q.changed.Wait() {
 		if q.busy >= q.workers {
 			continue
 		}
-		if t, ok := q.order.pop(); ok {
-			delete(q.waiting, t.key)
-			q.assigned = t
-			q.countBusy(t.flow, 1)
-			return t, true
+		if j, ok := q.order.pop(); ok {
+			delete(q.waiting, j.key)
+			q.assigned = j
+			q.countBusy(j.flow, 1)
+			return j, true
 		}
 	}
 	return nil, false
 }
 
-func (q *fairQueue[K]) release(t *ticket[K]) {
+func (q *fairQueue[K]) release(j *job[K]) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.countBusy(t.flow, -1)
+	q.countBusy(j.flow, -1)
 	q.changed.Signal()
 }
 
+// countBusy adds delta to the counts of occupied workers. The caller must hold mu.
 func (q *fairQueue[K]) countBusy(flow Flow, delta int) {
 	q.busy += delta
 	if flow.Background {

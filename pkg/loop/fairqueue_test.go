@@ -270,7 +270,7 @@ func TestNoKeyLostDoubledOrStarved(t *testing.T) {
 
 				time.Sleep(2 * time.Minute)
 				synctest.Wait()
-				if l.Len()+len(l.fair.busyByClass)+len(l.retries.keys)+len(l.retries.backends) > 0 || !l.fair.order.empty() {
+				if l.Len()+len(l.fair.busyByClass)+len(l.retries.keys)+len(l.retries.storages) > 0 || !l.fair.order.empty() {
 					t.Errorf("an idle loop keeps state: %+v, %+v", l.fair, l.retries)
 				}
 			})

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// maxPanic and maxStack limit the size in bytes of the logged value and stack of a panic.
-	maxPanic = 1 << 10
-	maxStack = 64 << 10
+	// maxPanicBytes and maxStackBytes limit the size in bytes of the logged value and stack of a panic.
+	maxPanicBytes = 1 << 10
+	maxStackBytes = 64 << 10
 	// restartAfter is how long Restart waits after a panic.
 	restartAfter = time.Second
 )
@@ -84,8 +84,8 @@ func Restart(ctx context.Context, component string, f func(context.Context)) {
 // stack still shows where the panic occurred.
 func recovered(ctx context.Context, component string, value any) error {
 	CountPanic(component)
-	err := &PanicError{component: component, value: text.Cut(fmt.Sprint(value), maxPanic)}
+	err := &PanicError{component: component, value: text.Cut(fmt.Sprint(value), maxPanicBytes)}
 	klog.FromContext(ctx).Error(err, "Panic recovered",
-		"component", component, "stack", text.Cut(string(debug.Stack()), maxStack))
+		"component", component, "stack", text.Cut(string(debug.Stack()), maxStackBytes))
 	return err
 }

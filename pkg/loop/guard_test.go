@@ -45,7 +45,7 @@ func TestGuard(t *testing.T) {
 	before := count("guard test")
 	err := Guard(ctx, "guard test", func() error { panic(strings.Repeat("x", 1<<20) + "\xff") })
 	panicked, ok := errors.AsType[*PanicError](err)
-	if !ok || len(panicked.Error()) > 2*maxPanic {
+	if !ok || len(panicked.Error()) > 2*maxPanicBytes {
 		t.Errorf("got %T with %d bytes, want a short *PanicError", err, len(err.Error()))
 	}
 	if got := count("guard test") - before; got != 1 {

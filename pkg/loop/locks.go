@@ -10,15 +10,15 @@ type Locks struct {
 	held map[string][]func()
 }
 
-// Try locks all the keys, and returns a function that unlocks them. If one of them is already
-// locked, Try locks none, returns false, and calls unlocked later, when that key is released.
-func (l *Locks) Try(unlocked func(), keys ...string) (release func(), ok bool) {
+// Try locks all the keys, and returns a function that unlocks them. If one of the keys is already
+// locked, Try locks none and returns false. onRelease is then called when that key is released.
+func (l *Locks) Try(onRelease func(), keys ...string) (release func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	for _, key := range keys {
-		if waiting, held := l.held[key]; held {
-			l.held[key] = append(waiting, unlocked)
+		if callbacks, held := l.held[key]; held {
+			l.held[key] = append(callbacks, onRelease)
 			return nil, false
 		}
 	}
@@ -30,19 +30,19 @@ func (l *Locks) Try(unlocked func(), keys ...string) (release func(), ok bool) {
 		l.held[key] = nil
 	}
 	return func() {
-		for _, unlocked := range l.unlock(keys) {
-			unlocked()
+		for _, onRelease := range l.unlock(keys) {
+			onRelease()
 		}
 	}, true
 }
 
-// unlock returns the functions that were waiting for the keys, so that they are called without mu.
-func (l *Locks) unlock(keys []string) (waiting []func()) {
+// unlock unlocks the keys. It returns their callbacks, so that the caller can run them without mu.
+func (l *Locks) unlock(keys []string) (callbacks []func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, key := range keys {
-		waiting = append(waiting, l.held[key]...)
+		callbacks = append(callbacks, l.held[key]...)
 		delete(l.held, key)
 	}
-	return waiting
+	return callbacks
 }

@@ -12,9 +12,9 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Process reconciles one key. It is never called concurrently for the same key. Its context derives
-// from the work context of Run, so it outlasts the start of a shutdown (see UntilStop). A panic has
-// the same effect as returning Requeue.
+// Process reconciles one key of a workqueue. It is never called concurrently for the same key. ctx
+// is derived from the workCtx of Run, so ctx doesn't end as soon as a shutdown begins (see
+// UntilStop). A panic has the same effect as returning Requeue.
 type Process[K comparable] func(ctx context.Context, key K) Result
 
 // Config configures a Loop.
@@ -25,13 +25,15 @@ type Config[K comparable] struct {
 	// Workers is the number of keys that are processed concurrently. With zero, none are processed.
 	Workers int
 	// Gate is optional. It is called before each key is processed, and may block to pause the loop.
-	// It gets the stop context of Run, and returns an error only if that context has ended.
+	// It gets the stopCtx of Run, and returns an error only if that context has ended.
 	Gate func(ctx context.Context) error
+
 	// RetryStart and RetryMax are required, and bound the delays of Requeue and RequeueBusy.
 	RetryStart time.Duration
 	RetryMax   time.Duration
 	// BusyMax is optional, and lowers the longest delay of RequeueBusy below RetryMax.
 	BusyMax time.Duration
+
 	// Flow returns a key's class and namespace each time the key is added. It must be quick, and must
 	// not take a lock that a caller of the Loop holds. If it is nil, all keys have the same flow.
 	Flow func(key K) Flow
@@ -46,8 +48,10 @@ type Loop[K comparable] struct {
 	// queue and busyQueue are the same queue, with the rate limiters of Requeue and RequeueBusy.
 	queue     workqueue.TypedRateLimitingInterface[K]
 	busyQueue workqueue.TypedRateLimitingInterface[K]
-	fair      *fairQueue[K]
-	retries   *retries[K]
+	// fair decides which queued key gets the next worker.
+	fair *fairQueue[K]
+	// retries tracks the failing keys and their backoff.
+	retries *retries[K]
 }
 
 // New returns a Loop. It processes no keys before Run.
@@ -71,7 +75,8 @@ func New[K comparable](cfg Config[K]) (*Loop[K], error) {
 	l := &Loop[K]{cfg: cfg, retries: newRetries[K]()}
 	l.fair = newFairQueue(cfg.Workers, l.flowOf, l.retries)
 
-	// All timers are in this queue. It has one for each key, set to the earliest requested time.
+	// Both rate-limited queues share this delaying queue. It keeps one timer for each key, which is
+	// set to the earliest time that was requested.
 	delaying := workqueue.NewTypedDelayingQueueWithConfig(workqueue.TypedDelayingQueueConfig[K]{
 		Name:  cfg.Name,
 		Queue: workqueue.NewTypedWithConfig(workqueue.TypedQueueConfig[K]{Name: cfg.Name, Queue: l.fair}),
@@ -104,9 +109,9 @@ func (l *Loop[K]) AddAfter(key K, d time.Duration) { l.queue.AddAfter(key, d) }
 // Forget resets the backoff of the key.
 func (l *Loop[K]) Forget(key K) { l.queue.Forget(key) }
 
-// DriverReconnected wakes a few failing keys of each class and error code, because a restart may
-// have fixed the driver. To wake a key is to retry it before its backoff ends. If those keys
-// succeed, they wake the others, as described for ObserveCall.
+// DriverReconnected wakes a few failing keys of each StorageClass and error code, because a restart
+// may have fixed the driver. To wake a key is to retry it before its backoff ends. A woken key that
+// succeeds wakes more keys, as described for ObserveCall.
 func (l *Loop[K]) DriverReconnected() { l.wake(l.retries.reconnected()) }
 
 // WokenAfterReconnect reports whether the key was woken to repeat a call that failed before the
@@ -114,23 +119,23 @@ func (l *Loop[K]) DriverReconnected() { l.wake(l.retries.reconnected()) }
 func (l *Loop[K]) WokenAfterReconnect(key K) bool { return l.retries.wokenAfterReconnect(key) }
 
 // WokenAfterSuccess reports whether the key is being processed because it was woken, and a new key
-// of its class has succeeded since its last call. See ObserveTypicalCall.
+// of the same class has succeeded since this key last called the driver. See ObserveTypicalCall.
 func (l *Loop[K]) WokenAfterSuccess(key K) bool { return l.retries.wokenAfterProbe(key) }
 
 // Len returns the number of queued keys, without delayed ones.
 func (l *Loop[K]) Len() int { return l.queue.Len() }
 
-// Run processes keys until stop ends, and returns when the last call of process has returned.
-// process gets the context work, which must end later than stop, so that running calls can finish.
-func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
-	logger := klog.LoggerWithName(klog.FromContext(work), l.cfg.Name)
-	work = withStop(klog.NewContext(work, logger), stop)
+// Run processes keys until stopCtx ends, and returns when the last call of process has returned.
+// process gets workCtx, which must end later than stopCtx, so that running calls can finish.
+func (l *Loop[K]) Run(stopCtx, workCtx context.Context, process Process[K]) {
+	logger := klog.LoggerWithName(klog.FromContext(workCtx), l.cfg.Name)
+	workCtx = withStop(klog.NewContext(workCtx, logger), stopCtx)
 	var workers sync.WaitGroup
 	if l.cfg.Workers > 0 {
-		workers.Go(func() { l.dispatch(stop, work, process, &workers) })
+		workers.Go(func() { l.dispatch(stopCtx, workCtx, process, &workers) })
 	}
 
-	<-stop.Done()
+	<-stopCtx.Done()
 	l.fair.shutDown()
 	l.queue.ShutDown()
 	workers.Wait()
@@ -138,40 +143,41 @@ func (l *Loop[K]) Run(stop, work context.Context, process Process[K]) {
 
 // dispatch starts a goroutine for each key, until the queue is shut down. A fixed set of workers
 // would hold on to their large stacks while they are idle.
-func (l *Loop[K]) dispatch(stop, work context.Context, process Process[K], workers *sync.WaitGroup) {
+func (l *Loop[K]) dispatch(stopCtx, workCtx context.Context, process Process[K], workers *sync.WaitGroup) {
 	for {
-		t, ok := l.fair.assign()
-		if !ok || stop.Err() != nil {
+		assigned, ok := l.fair.assign()
+		if !ok || stopCtx.Err() != nil {
 			return
 		}
 
+		// Get returns the key that assign has just chosen.
 		key, _ := l.queue.Get()
 		finish := func() {
 			l.queue.Done(key)
-			l.fair.release(t)
+			l.fair.release(assigned)
 		}
-		if !l.admit(stop, key) {
+		if !l.waitAtGate(stopCtx, key) {
 			finish()
 			continue
 		}
 
-		// This comes after Gate, so that a key that waits there for the driver can still be woken.
+		// begin is called after Gate, so that a key can still be woken while it waits for the driver.
 		wasWoken := l.retries.begin(key)
 		workers.Go(func() {
 			defer finish()
 			growStack()
-			l.step(work, process, t, wasWoken)
+			l.processKey(workCtx, process, assigned, wasWoken)
 		})
 	}
 }
 
-// admit waits for Gate, and reports whether the key may be processed now. If Gate panics, the key
+// waitAtGate waits for Gate, and reports whether the key may be processed now. If Gate panics, the key
 // is requeued with its backoff.
-func (l *Loop[K]) admit(stop context.Context, key K) bool {
+func (l *Loop[K]) waitAtGate(stopCtx context.Context, key K) bool {
 	if l.cfg.Gate == nil {
 		return true
 	}
-	err := Guard(stop, l.cfg.Name, func() error { return l.cfg.Gate(stop) })
+	err := Guard(stopCtx, l.cfg.Name, func() error { return l.cfg.Gate(stopCtx) })
 	if _, panicked := errors.AsType[*PanicError](err); panicked {
 		l.retries.begin(key)
 		l.schedule(key, Requeue())
@@ -179,43 +185,45 @@ func (l *Loop[K]) admit(stop context.Context, key K) bool {
 	return err == nil
 }
 
-// step processes one key. If process panics, the key is requeued with its backoff.
-func (l *Loop[K]) step(work context.Context, process Process[K], t *ticket[K], wasWoken bool) {
-	logger := klog.LoggerWithValues(klog.FromContext(work), "key", t.key)
-	waited := time.Since(t.queued)
+// processKey calls process for one key. If process panics, the key is requeued with its backoff.
+func (l *Loop[K]) processKey(workCtx context.Context, process Process[K], assigned *job[K], wasWoken bool) {
+	logger := klog.LoggerWithValues(klog.FromContext(workCtx), "key", assigned.key)
+	waited := time.Since(assigned.queuedAt)
 	var called atomic.Bool
-	ctx := context.WithValue(klog.NewContext(work, logger), observerKey{}, func(err error, mayProbe bool) {
+	// process reports each of its driver calls to this function, through ObserveCall.
+	ctx := context.WithValue(klog.NewContext(workCtx, logger), observerKey{}, func(err error, isTypical bool) {
 		if !called.Swap(true) && l.cfg.Waited != nil {
-			l.cfg.Waited(t.flow.Class, waited)
+			l.cfg.Waited(assigned.flow.Class, waited)
 		}
-		l.noteCall(t, err, mayProbe)
+		l.noteCall(assigned, err, isTypical)
 	})
 
-	result := Requeue()
-	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, t.key) })
+	result := Requeue() // This result remains if process panics.
+	GuardFunc(ctx, l.cfg.Name, func() { result = process(ctx, assigned.key) })
 	logger.V(5).Info("Processed", "result", result.String())
 
 	// A woken key that made no call hasn't shown whether the driver works, so wake another.
 	if wasWoken && !called.Load() {
-		l.wake(l.retries.passOn(t.key))
+		l.wake(l.retries.wakeReplacement(assigned.key))
 	}
-	l.schedule(t.key, result)
+	l.schedule(assigned.key, result)
 }
 
-// noteCall remembers a failed call. After a successful one, it wakes keys that may now succeed too.
-func (l *Loop[K]) noteCall(t *ticket[K], err error, mayProbe bool) {
+// noteCall remembers a failed call to the driver. After a successful call, it wakes keys that may
+// now succeed too. A probe is an early retry that tests whether the storage has recovered.
+func (l *Loop[K]) noteCall(assigned *job[K], err error, isTypical bool) {
 	if err != nil {
-		l.retries.callFailed(t.key, t.flow.Class, causeOf(err))
-		if mayProbe {
-			l.retries.offerProbe(t.key)
+		l.retries.callFailed(assigned.key, assigned.flow.Class, causeOf(err))
+		if isTypical {
+			l.retries.offerProbe(assigned.key)
 		}
 		return
 	}
 
-	if mayProbe {
-		l.wake(l.retries.chooseProbes(t.key, t.flow.Class, l.flowOf))
+	if isTypical {
+		l.wake(l.retries.chooseProbes(assigned.key, assigned.flow.Class, l.flowOf))
 	}
-	l.wake(l.retries.callSucceeded(t.key, t.flow.Class))
+	l.wake(l.retries.callSucceeded(assigned.key, assigned.flow.Class))
 }
 
 // schedule queues the key as the result says.
@@ -229,13 +237,14 @@ func (l *Loop[K]) schedule(key K, result Result) {
 		l.busyQueue.AddRateLimited(key)
 	case requeueAfter:
 		l.queue.AddAfter(key, result.delay)
-	case wait:
+	case awaitAdd:
 		// Other code adds the key again.
 	}
 }
 
-// wakeDelay is the shortest delay for waking a key. Without a delay, AddAfter would leave the key's
-// timer in place, which could then queue the key again while it is being processed.
+// wakeDelay is the shortest delay for waking a key. With a delay, AddAfter sets the key's backoff
+// timer to the earlier time. Without a delay, AddAfter would leave that timer running, and the
+// timer could queue the key again while it is being processed.
 const wakeDelay = 10 * time.Millisecond
 
 func (l *Loop[K]) wake(wakeUps []wakeUp[K]) {
@@ -250,36 +259,37 @@ type observerKey struct{}
 // ObserveCall tells the loop the result of a call to the driver, which is nil or an error with a
 // gRPC status. It does nothing unless ctx is the context of Process, or is derived from it.
 //
-// A class whose calls time out leaves a tenth of the workers to other classes until a call
-// succeeds. When a key succeeds after a failure, the keys of its class that failed with the same
-// code and returned Requeue or RequeueBusy are retried early. That happens gradually, and at most
-// once during each delay of a key.
+// If the calls of a class time out, that class leaves a tenth of the workers to other classes until
+// one of its calls succeeds. When a key succeeds after a failure, the loop wakes other keys of the
+// class that failed with the same code and returned Requeue or RequeueBusy. It wakes them a few at
+// a time, and wakes each key at most once during each backoff delay.
 func ObserveCall(ctx context.Context, err error) { observeCall(ctx, err, false) }
 
 // ObserveTypicalCall is like ObserveCall, for a call whose result says something about its whole
-// class. When such a call succeeds for a new key, a key that failed with one is retried early.
+// class. When a typical call succeeds for a new key, the storage may have recovered. The loop then
+// wakes a key whose own typical call has failed.
 func ObserveTypicalCall(ctx context.Context, err error) { observeCall(ctx, err, true) }
 
-func observeCall(ctx context.Context, err error, mayProbe bool) {
+func observeCall(ctx context.Context, err error, isTypical bool) {
 	if observe, ok := ctx.Value(observerKey{}).(func(error, bool)); ok {
-		observe(err, mayProbe)
+		observe(err, isTypical)
 	}
 }
 
 // Result says when a processed key is processed again. The zero value is Done.
 type Result struct {
-	kind  kind
+	kind  resultKind
 	delay time.Duration
 }
 
-type kind int
+type resultKind int
 
 const (
-	done kind = iota
+	done resultKind = iota
 	requeue
 	requeueBusy
 	requeueAfter
-	wait
+	awaitAdd
 )
 
 // Done resets the backoff of the key. The key is processed again after the next event.
@@ -296,14 +306,14 @@ func RequeueBusy() Result { return Result{kind: requeueBusy} }
 func RequeueAfter(d time.Duration) Result { return Result{kind: requeueAfter, delay: d} }
 
 // Wait leaves it to other code to add the key again. It doesn't change the key's backoff.
-func Wait() Result { return Result{kind: wait} }
+func Wait() Result { return Result{kind: awaitAdd} }
 
 // String returns the result for logs.
 func (r Result) String() string {
 	if r.kind == requeueAfter {
 		return "requeue after " + r.delay.String()
 	}
-	return [...]string{done: "done", requeue: "requeue", requeueBusy: "requeue: busy", wait: "wait"}[r.kind]
+	return [...]string{done: "done", requeue: "requeue", requeueBusy: "requeue: busy", awaitAdd: "wait"}[r.kind]
 }
 
 // Delay returns the argument of RequeueAfter, or zero for other results.

@@ -2,8 +2,9 @@ package loop
 
 import "container/list"
 
-// line is a queue of waiting items. Lines can be nested, which is how fairQueue combines priorities
-// and turns. The properties that decide an item's position must not change while it waits.
+// line is a queue of waiting items. A line can contain other lines, which is how fairQueue combines
+// priorities with round-robin turns. The properties that decide an item's position must not change
+// while the item waits.
 type line[T comparable] interface {
 	push(item T)
 	// remove removes an item that is in the line.
@@ -88,6 +89,7 @@ func (r *roundRobin[G, T]) pop() (T, bool) {
 			continue
 		}
 		if item, ok := r.groups[group].pop(); ok {
+			// The group has had its turn, and goes to the back.
 			r.turns.remove(group)
 			r.turns.push(group)
 			r.dropIfEmpty(group)
@@ -107,7 +109,7 @@ func (r *roundRobin[G, T]) dropIfEmpty(group G) {
 	}
 }
 
-// maxOvertakes is how many items may overtake a low-priority item in a row, so that it doesn't starve.
+// maxOvertakes is how many items in a row may overtake a low-priority item, which must not starve.
 const maxOvertakes = 9
 
 // priority is a line in which some items overtake the others.

@@ -10,14 +10,15 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
-// wakesPerSuccess is how many keys a successful retry wakes. To wake a key is to retry it before
-// its backoff ends. The calls thus double for as long as they succeed, and a storage backend that
-// throttles has to refuse at most this many additional calls for each one that it serves.
+// wakesPerSuccess is how many failing keys of the workqueue are woken when a retry succeeds. To
+// wake a key is to retry it before its backoff ends. The number of calls doubles for as long as
+// they succeed. If a storage system throttles calls, it has to refuse at most this many additional
+// calls for each call that it serves.
 const wakesPerSuccess = 2
 
 // wakesPerReconnect is how many keys of each class and cause are woken when the driver reconnects.
-// Waking all of them would multiply the load on a driver that keeps restarting, and a single key
-// might fail for a reason of its own.
+// Waking all keys would multiply the load on a driver that keeps restarting. Waking only one key
+// would prove little, because that key might fail for a reason of its own.
 const wakesPerReconnect = 8
 
 // cause describes how a call to the driver failed. The keys of a StorageClass that have the same
@@ -31,45 +32,47 @@ type cause struct {
 
 func causeOf(err error) cause {
 	code := outcome.Code(err)
-	known, classified := errors.AsType[*outcome.Error](err)
-	cutOff := classified && known.CutOff
+	callErr, isCallErr := errors.AsType[*outcome.Error](err)
+	cutOff := isCallErr && callErr.CutOff
 	return cause{code: code, connectionLost: cutOff && code != codes.DeadlineExceeded}
 }
 
 // retries remembers the keys that have failed, and decides when they are retried: after their
 // backoff, or earlier if another key shows that the cause is gone. It is safe for concurrent use.
 type retries[K comparable] struct {
+	// mu guards the other fields, and all the states in the two maps.
 	mu   sync.Mutex
-	keys map[K]*failure[K]
-	// backends has an entry for each class that has a key whose last call failed.
-	backends map[string]*backend[K]
-	// connection counts how often the driver has reconnected.
-	connection int
+	keys map[K]*keyState[K]
+	// storages has an entry for each StorageClass with a key whose last call failed.
+	storages map[string]*storageState[K]
+	// reconnects counts how often the driver has reconnected.
+	reconnects int
 }
 
-// failure is the state of a key from its first failure until it is done.
-type failure[K comparable] struct {
+// keyState is what is known about a key from its first failure until it is done.
+type keyState[K comparable] struct {
 	requeues int
-	// mean is the mean of the current delay, as a multiple of the shortest delay.
+	// mean is the current backoff delay before jitter, as a multiple of the shortest delay.
 	mean float64
-	// earliest is the earliest time at which the key is retried if it is woken.
-	earliest time.Time
-	// due is when the current delay ends.
-	due   time.Time
-	phase phase
+	// earliestRetry is how soon the key may be retried if it is woken.
+	earliestRetry time.Time
+	// backoffEnd is when the key is retried if it is not woken.
+	backoffEnd time.Time
+	phase      phase
 	// wasWoken reports whether the key was woken for its latest pass, which is one call of Process.
 	wasWoken bool
 
-	// backend, cause and connection describe the key's last call. backend is nil unless it failed.
-	backend    *backend[K]
+	// storage, cause and reconnects describe the key's last call to the driver. storage is nil
+	// unless that call failed.
+	storage    *storageState[K]
 	cause      cause
-	connection int
-	// wokenAfterReconnect reports whether the key has been woken since that call, and the driver
-	// had reconnected by then.
+	reconnects int
+	// wokenAfterReconnect reports whether the driver has reconnected since that call, and the key
+	// was then woken.
 	wokenAfterReconnect bool
-	// probesAtCall is the value of backend.probes at the time of that call.
-	probesAtCall int
-	// probe says whether the key may be woken to test for a recovery. See probes.go.
+	// probeCountAtCall is the value of storage.probeCount at the time of that call.
+	probeCountAtCall int
+	// probe says whether the key may be woken to test if the storage has recovered. See probes.go.
 	probe probeState
 }
 
@@ -77,27 +80,27 @@ type failure[K comparable] struct {
 type phase int
 
 const (
-	// active means that the key can't be woken.
-	active phase = iota
-	// sleeping means that the key is in backend.sleepers, where it waits for its delay to end.
-	sleeping
-	// woken means that the key's next pass is an additional one within its delay.
-	woken
+	// phaseActive means that the key can't be woken.
+	phaseActive phase = iota
+	// phaseSleeping means that the key waits in storageState.sleeping for its backoff to end.
+	phaseSleeping
+	// phaseWoken means that the key gets an additional pass before its backoff ends.
+	phaseWoken
 )
 
-// backend is what the calls for one StorageClass have shown about its storage system.
-type backend[K comparable] struct {
+// storageState is what the calls for one StorageClass have shown about its storage system.
+type storageState[K comparable] struct {
 	class string
-	// failures counts the keys that refer to this backend.
-	failures int
-	// stalled is true from when a call times out until a call succeeds. Other errors don't reset
+	// failingKeys counts the keys of the class whose last call failed.
+	failingKeys int
+	// isStalled is true from when a call times out until a call succeeds. Other errors don't reset
 	// it, because many drivers immediately return Aborted while an earlier call hangs.
-	stalled bool
-	// sleepers holds the keys that can be woken, by the cause of their failure.
-	sleepers map[cause]*fifo[K]
-	// wantsProbe is true for a cause from a new failure until the next probe.
+	isStalled bool
+	// sleeping holds the keys that can be woken, by the cause of their failure.
+	sleeping map[cause]*fifo[K]
+	// wantsProbe is true for a cause if a new key has failed with it since the last probe.
 	wantsProbe map[cause]bool
-	probes     int
+	probeCount int
 }
 
 // wakeUp is a key to queue, and when.
@@ -107,7 +110,7 @@ type wakeUp[K comparable] struct {
 }
 
 func newRetries[K comparable]() *retries[K] {
-	return &retries[K]{keys: map[K]*failure[K]{}, backends: map[string]*backend[K]{}}
+	return &retries[K]{keys: map[K]*keyState[K]{}, storages: map[string]*storageState[K]{}}
 }
 
 func (r *retries[K]) hasFailed(key K) bool {
@@ -116,73 +119,75 @@ func (r *retries[K]) hasFailed(key K) bool {
 	return r.keys[key] != nil
 }
 
-func (r *retries[K]) stalled(class string) bool {
+func (r *retries[K]) isStalled(class string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b := r.backends[class]
-	return b != nil && b.stalled
+	storage := r.storages[class]
+	return storage != nil && storage.isStalled
 }
 
 // begin notes that a pass of the key begins, and reports whether the key was woken for it.
 func (r *retries[K]) begin(key K) (wasWoken bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := r.keys[key]
-	if f == nil {
+	state := r.keys[key]
+	if state == nil {
 		return false
 	}
-	f.wasWoken = f.phase == woken
-	f.activate(key)
-	return f.wasWoken
+	state.wasWoken = state.phase == phaseWoken
+	state.stopSleeping(key)
+	return state.wasWoken
 }
 
-func (r *retries[K]) callFailed(key K, class string, why cause) {
+// callFailed remembers how the key's call to the driver has failed.
+func (r *retries[K]) callFailed(key K, class string, failedWith cause) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	b := r.backends[class]
-	if b == nil {
-		b = &backend[K]{class: class, sleepers: map[cause]*fifo[K]{}, wantsProbe: map[cause]bool{}}
-		r.backends[class] = b
+	storage := r.storages[class]
+	if storage == nil {
+		storage = &storageState[K]{class: class, sleeping: map[cause]*fifo[K]{}, wantsProbe: map[cause]bool{}}
+		r.storages[class] = storage
 	}
-	// This must precede forgetCall, which drops a backend that has no failures.
-	b.failures++
-	b.stalled = b.stalled || why.code == codes.DeadlineExceeded
+	// Count the key first, because forgetCall drops the state of a class without failing keys.
+	storage.failingKeys++
+	storage.isStalled = storage.isStalled || failedWith.code == codes.DeadlineExceeded
 
-	f := r.failureOf(key)
-	r.forgetCall(key, f)
-	f.backend = b
-	f.cause = why
-	f.connection = r.connection
-	f.probesAtCall = b.probes
+	state := r.ensureKeyState(key)
+	r.forgetCall(key, state)
+	state.storage = storage
+	state.cause = failedWith
+	state.reconnects = r.reconnects
+	state.probeCountAtCall = storage.probeCount
 }
 
 // callSucceeded returns the keys to wake after a successful call. If the key's previous call had
-// failed, those are some of the keys that failed in the same way.
+// failed, it wakes some of the keys that failed in the same way. Otherwise it wakes none.
 func (r *retries[K]) callSucceeded(key K, class string) []wakeUp[K] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := r.backends[class]; b != nil {
-		b.stalled = false
+	if storage := r.storages[class]; storage != nil {
+		storage.isStalled = false
 	}
-	f := r.keys[key]
-	if f == nil {
+
+	state := r.keys[key]
+	if state == nil {
 		return nil
 	}
-	defer r.forgetCall(key, f)
-	return r.wakeLike(f, wakesPerSuccess)
+	defer r.forgetCall(key, state)
+	return r.wakePeers(state, wakesPerSuccess)
 }
 
-// reconnected returns the keys to wake now that the driver is back.
+// reconnected counts a reconnection of the driver, and returns the keys to wake.
 func (r *retries[K]) reconnected() (wakeUps []wakeUp[K]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.connection++
-	for _, b := range r.backends {
-		for why, sleepers := range b.sleepers {
+	r.reconnects++
+	for _, storage := range r.storages {
+		for failedWith, sleeping := range storage.sleeping {
 			// A call that lost the connection may have crashed the driver, and could do so again.
-			if !why.connectionLost {
-				wakeUps = append(wakeUps, r.wakeFirst(sleepers, wakesPerReconnect)...)
+			if !failedWith.connectionLost {
+				wakeUps = append(wakeUps, r.wakeFirst(sleeping, wakesPerReconnect)...)
 			}
 		}
 	}
@@ -192,41 +197,42 @@ func (r *retries[K]) reconnected() (wakeUps []wakeUp[K]) {
 func (r *retries[K]) wokenAfterReconnect(key K) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	f := r.keys[key]
-	return f != nil && f.wokenAfterReconnect
+	state := r.keys[key]
+	return state != nil && state.wokenAfterReconnect
 }
 
-// passOn returns a key to wake in place of a key that was woken but made no call, for example
+// wakeReplacement returns a key to wake in place of a key that was woken but made no call, for example
 // because its object was deleted.
-func (r *retries[K]) passOn(key K) []wakeUp[K] {
+func (r *retries[K]) wakeReplacement(key K) []wakeUp[K] {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.keys[key]; f != nil {
-		return r.wakeLike(f, 1)
+	if state := r.keys[key]; state != nil {
+		return r.wakePeers(state, 1)
 	}
 	return nil
 }
 
-// backOff returns the delay after a failed pass. A key that was woken and failed again waits for
-// the rest of its delay, and isn't woken again during that time.
+// backOff returns how long the key waits after a failed pass.
 func (r *retries[K]) backOff(key K, g growth) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	f := r.failureOf(key)
-	f.requeues++
+	state := r.ensureKeyState(key)
+	state.requeues++
 	now := time.Now()
-	if f.wasWoken && f.due.After(now) {
-		return max(f.due.Sub(now), min(g.start, g.limit))
+	if state.wasWoken && state.backoffEnd.After(now) {
+		// The key was woken and has failed again. It waits for the rest of its backoff, and is not
+		// woken again during that time.
+		return max(state.backoffEnd.Sub(now), min(g.start, g.limit))
 	}
 
-	f.mean = g.grow(f.mean)
-	delay := g.delay(f.mean)
-	f.earliest = now.Add(min(g.start, delay))
-	f.due = now.Add(delay)
-	if f.backend != nil {
-		f.phase = sleeping
-		f.peers().push(key)
+	state.mean = g.grow(state.mean)
+	delay := g.delay(state.mean)
+	state.earliestRetry = now.Add(min(g.start, delay))
+	state.backoffEnd = now.Add(delay)
+	if state.storage != nil {
+		state.phase = phaseSleeping
+		state.peers().push(key)
 	}
 	return delay
 }
@@ -234,8 +240,8 @@ func (r *retries[K]) backOff(key K, g growth) time.Duration {
 func (r *retries[K]) requeues(key K) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.keys[key]; f != nil {
-		return f.requeues
+	if state := r.keys[key]; state != nil {
+		return state.requeues
 	}
 	return 0
 }
@@ -243,79 +249,79 @@ func (r *retries[K]) requeues(key K) int {
 func (r *retries[K]) forget(key K) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.keys[key]; f != nil {
-		r.forgetCall(key, f)
+	if state := r.keys[key]; state != nil {
+		r.forgetCall(key, state)
 		delete(r.keys, key)
 	}
 }
 
 // The callers of the following methods hold mu.
 
-func (r *retries[K]) failureOf(key K) *failure[K] {
+func (r *retries[K]) ensureKeyState(key K) *keyState[K] {
 	if r.keys[key] == nil {
-		r.keys[key] = &failure[K]{}
+		r.keys[key] = &keyState[K]{}
 	}
 	return r.keys[key]
 }
 
 // forgetCall forgets the key's last failed call, but keeps its backoff.
-func (r *retries[K]) forgetCall(key K, f *failure[K]) {
-	if f.backend == nil {
+func (r *retries[K]) forgetCall(key K, state *keyState[K]) {
+	if state.storage == nil {
 		return
 	}
-	f.activate(key)
-	f.backend.failures--
-	if f.backend.failures == 0 {
-		delete(r.backends, f.backend.class)
+	state.stopSleeping(key)
+	state.storage.failingKeys--
+	if state.storage.failingKeys == 0 {
+		delete(r.storages, state.storage.class)
 	}
-	f.backend = nil
-	f.wokenAfterReconnect = false
+	state.storage = nil
+	state.wokenAfterReconnect = false
 }
 
-// wakeLike wakes up to count keys whose calls failed in the same way as that of f.
-func (r *retries[K]) wakeLike(f *failure[K], count int) []wakeUp[K] {
-	if f.backend == nil {
+// wakePeers wakes up to count keys that have failed in the same way as the key with this state.
+func (r *retries[K]) wakePeers(state *keyState[K], count int) []wakeUp[K] {
+	if state.storage == nil {
 		return nil
 	}
-	return r.wakeFirst(f.peers(), count)
+	return r.wakeFirst(state.peers(), count)
 }
 
-// wakeFirst wakes up to count of the sleepers, and returns those that have to be queued.
-func (r *retries[K]) wakeFirst(sleepers *fifo[K], count int) (wakeUps []wakeUp[K]) {
+// wakeFirst wakes up to count of the sleeping keys, and returns the keys that have to be queued.
+func (r *retries[K]) wakeFirst(sleeping *fifo[K], count int) (wakeUps []wakeUp[K]) {
 	now := time.Now()
 	for range count {
-		key, ok := sleepers.pop()
+		key, ok := sleeping.pop()
 		if !ok {
 			break
 		}
 
-		f := r.keys[key]
-		f.phase = woken
-		hasReconnected := f.connection != r.connection
-		if hasReconnected && !f.cause.connectionLost {
-			f.wokenAfterReconnect = true
-			f.earliest = now // The minimum delay was meant for a driver process that is gone.
+		state := r.keys[key]
+		state.phase = phaseWoken
+		hasReconnected := state.reconnects != r.reconnects
+		if hasReconnected && !state.cause.connectionLost {
+			state.wokenAfterReconnect = true
+			state.earliestRetry = now // The minimum delay was meant for a driver process that is gone.
 		}
-		// If its delay has ended, the key is already in the queue, and would be processed twice.
-		if f.due.After(now) {
-			wakeUps = append(wakeUps, wakeUp[K]{key, f.earliest})
+		// A key whose backoff has ended is already in the queue, and must not be queued twice.
+		if state.backoffEnd.After(now) {
+			wakeUps = append(wakeUps, wakeUp[K]{key, state.earliestRetry})
 		}
 	}
 	return wakeUps
 }
 
 // peers returns the sleeping keys with the same class and cause.
-func (f *failure[K]) peers() *fifo[K] {
-	if f.backend.sleepers[f.cause] == nil {
-		f.backend.sleepers[f.cause] = &fifo[K]{}
+func (s *keyState[K]) peers() *fifo[K] {
+	if s.storage.sleeping[s.cause] == nil {
+		s.storage.sleeping[s.cause] = &fifo[K]{}
 	}
-	return f.backend.sleepers[f.cause]
+	return s.storage.sleeping[s.cause]
 }
 
-// activate removes the key from the sleepers, so that it can't be woken.
-func (f *failure[K]) activate(key K) {
-	if f.phase == sleeping {
-		f.peers().remove(key)
+// stopSleeping removes the key from the sleeping keys, so that it can't be woken.
+func (s *keyState[K]) stopSleeping(key K) {
+	if s.phase == phaseSleeping {
+		s.peers().remove(key)
 	}
-	f.phase = active
+	s.phase = phaseActive
 }

@@ -11,49 +11,49 @@ import (
 // which ends when a graceful shutdown begins.
 type stopKey struct{}
 
-func withStop(work, stop context.Context) context.Context {
-	return context.WithValue(work, stopKey{}, stop)
+func withStop(workCtx, stopCtx context.Context) context.Context {
+	return context.WithValue(workCtx, stopKey{}, stopCtx)
 }
 
-// UntilStop returns a context for work that a graceful shutdown shouldn't wait for. It is derived
-// from ctx, and also ends once grace has passed after the loop was stopped, with the cause of the
-// stop context. That requires ctx to be the context of Process, or derived from it. Call the
-// returned function to release the context's resources.
+// UntilStop returns a context for work that a graceful shutdown shouldn't wait for. The context is
+// derived from ctx. It also ends when the loop has been stopped for the duration grace, and then
+// has the cause of the stop context. That works only if ctx is the context of Process, or is
+// derived from it. Call the returned function to release the context's resources.
 func UntilStop(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
-	until, cancel := context.WithCancelCause(ctx)
-	end := func() { cancel(context.Canceled) }
-	stop, ok := ctx.Value(stopKey{}).(context.Context)
+	untilCtx, cancel := context.WithCancelCause(ctx)
+	cancelNow := func() { cancel(context.Canceled) }
+	stopCtx, ok := ctx.Value(stopKey{}).(context.Context)
 	if !ok {
-		return until, end
+		return untilCtx, cancelNow
 	}
 
-	release := context.AfterFunc(stop, func() {
+	unregister := context.AfterFunc(stopCtx, func() {
 		if grace > 0 {
 			select {
-			case <-until.Done():
+			case <-untilCtx.Done():
 			case <-time.After(grace):
 			}
 		}
-		cancel(context.Cause(stop))
+		cancel(context.Cause(stopCtx))
 	})
-	return until, func() { release(); end() }
+	return untilCtx, func() { unregister(); cancelNow() }
 }
 
-// Drain returns a context that has the values of stop but ends d later, so that work in flight can
-// finish. Call the returned function to release the context's resources.
-func Drain(stop context.Context, d time.Duration) (context.Context, context.CancelFunc) {
-	work, cancel := context.WithCancelCause(context.WithoutCancel(stop))
-	release := context.AfterFunc(stop, func() {
-		time.AfterFunc(d, func() {
+// Drain returns a context that has the values of stopCtx. After stopCtx ends, the new context lasts
+// for timeout, so that work in flight can finish. Call the returned function to release its resources.
+func Drain(stopCtx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	workCtx, cancel := context.WithCancelCause(context.WithoutCancel(stopCtx))
+	unregister := context.AfterFunc(stopCtx, func() {
+		time.AfterFunc(timeout, func() {
 			cancel(fmt.Errorf("not finished within %s after the stop: %w",
-				d, context.DeadlineExceeded))
+				timeout, context.DeadlineExceeded))
 		})
 	})
-	return work, func() { release(); cancel(context.Canceled) }
+	return workCtx, func() { unregister(); cancel(context.Canceled) }
 }
 
-// leaveAfter is how long RunUntil waits for f after the end of its context.
-const leaveAfter = 200 * time.Millisecond
+// returnGrace is how long RunUntil waits for f after the end of its context.
+const returnGrace = 200 * time.Millisecond
 
 // RunUntil runs f with ctx, and restarts it after a panic. It returns when f returns, or shortly
 // after ctx ends, even if f is still running. It is for functions that need no graceful shutdown
@@ -73,12 +73,12 @@ func RunUntil(ctx context.Context, f func(context.Context)) {
 	}
 	select {
 	case <-ended:
-	case <-time.After(leaveAfter):
+	case <-time.After(returnGrace):
 	}
 }
 
-// finishRetry is the interval at which Finish checks for tasks.
-const finishRetry = 500 * time.Millisecond
+// finishInterval is the interval at which Finish checks for tasks.
+const finishInterval = 500 * time.Millisecond
 
 // Task is one attempt to finish the work that Key identifies.
 type Task struct {
@@ -86,16 +86,17 @@ type Task struct {
 	Do  func()
 }
 
-// Finish repeatedly runs the tasks that unfinished returns, while the process shuts down and the
-// workers may still be running. It returns once workersDone is closed and no tasks are left, or
-// when work ends. Tasks with different keys run concurrently.
-func Finish(work context.Context, workersDone <-chan struct{}, unfinished func() []Task) {
+// Finish completes work during a shutdown, while the workers may still be running. It repeatedly
+// calls unfinished, and runs the returned tasks. Tasks with different keys run concurrently. Finish
+// returns when workCtx ends, or once workersDone is closed and no tasks are left.
+func Finish(workCtx context.Context, workersDone <-chan struct{}, unfinished func() []Task) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	var runningKeys sync.Map
 
-	for work.Err() == nil {
+	for workCtx.Err() == nil {
 		tasks := unfinished()
+		// The select below sets workersDone to nil once the workers have ended.
 		if len(tasks) == 0 && workersDone == nil {
 			running.Wait() // A running task may still add another.
 			if tasks = unfinished(); len(tasks) == 0 {
@@ -104,20 +105,20 @@ func Finish(work context.Context, workersDone <-chan struct{}, unfinished func()
 		}
 
 		for _, task := range tasks {
-			if _, running := runningKeys.LoadOrStore(task.Key, true); running {
+			if _, isRunning := runningKeys.LoadOrStore(task.Key, true); isRunning {
 				continue
 			}
 			running.Go(func() {
 				defer runningKeys.Delete(task.Key)
-				GuardFunc(work, "drain", task.Do)
+				GuardFunc(workCtx, "drain", task.Do)
 			})
 		}
 
 		select {
-		case <-work.Done():
+		case <-workCtx.Done():
 		case <-workersDone:
-			workersDone = nil // This marks the workers as ended, and disables this case.
-		case <-time.After(finishRetry):
+			workersDone = nil // A nil channel is never selected again.
+		case <-time.After(finishInterval):
 		}
 	}
 }
