@@ -12,24 +12,24 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// maxCurrentReads is how many claims Current reads from the API server at the same time. If all
-// workers of a new leader read at once, they would fill the queue of a slow API server. The
-// creation of the first PersistentVolume would then wait behind them, although that write is what
-// lets the informer caches catch up, and so ends these reads.
-const maxCurrentReads = 12
+// maxConcurrentReads is how many claims Current reads from the API server at the same time. A new
+// leader makes these reads until its informer caches have caught up, and the first PersistentVolume
+// that it creates lets them catch up. If all workers read at once, they would fill the queue of a
+// slow API server, and that very write would wait behind them.
+const maxConcurrentReads = 12
 
-// readLimit is a semaphore that admits maxCurrentReads callers at a time, in the order of their
+// readLimit is a semaphore that admits maxConcurrentReads callers at a time, in the order of their
 // arrival. The zero value is ready for use.
 type readLimit struct {
-	once    sync.Once
-	running chan struct{}
+	once   sync.Once
+	tokens chan struct{}
 }
 
 func (l *readLimit) acquire(ctx context.Context) (release func(), _ error) {
-	l.once.Do(func() { l.running = make(chan struct{}, maxCurrentReads) })
+	l.once.Do(func() { l.tokens = make(chan struct{}, maxConcurrentReads) })
 	select {
-	case l.running <- struct{}{}:
-		return func() { <-l.running }, nil
+	case l.tokens <- struct{}{}:
+		return func() { <-l.tokens }, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -42,8 +42,8 @@ func (l *readLimit) acquire(ctx context.Context) (release func(), _ error) {
 func (r *Reader) Current(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
-	// A sidecar that runs on each node uses its cache for a claim that selects another node, or no
-	// node. Such a claim is read again before this node becomes its owner.
+	// With a sidecar on each node, the cache is enough for a claim that selects another node or no
+	// node. The claim is read again before this node takes it.
 	if r.Node != "" && claim.Annotations[wellknown.AnnSelectedNode] != r.Node {
 		return claim, r.ExistingPV(claim), nil
 	}
@@ -61,15 +61,15 @@ func (r *Reader) Current(
 	// The volume's name is the same for every version of the claim, so both reads run concurrently.
 	var pv *corev1.PersistentVolume
 	var pvErr error
-	var reading sync.WaitGroup
-	reading.Go(func() {
+	var pvRead sync.WaitGroup
+	pvRead.Go(func() {
 		pvErr = loop.Guard(ctx, "lookup", func() (err error) {
 			pv, err = r.currentPV(ctx, claim)
 			return err
 		})
 	})
 	live, claimErr := r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
-	reading.Wait()
+	pvRead.Wait()
 	if claimErr != nil || live == nil {
 		return nil, nil, claimErr
 	}
@@ -87,5 +87,5 @@ func (r *Reader) currentPV(ctx context.Context, claim *corev1.PersistentVolumeCl
 		return nil, nil //nolint:nilerr,nilnil // No PV can have an invalid name, and MakePlan reports the error.
 	}
 	pv, err := r.PV(ctx, name)
-	return r.orEarlier(pv, claim.UID), err
+	return r.preferOwnPV(pv, claim.UID), err
 }

@@ -63,7 +63,7 @@ func TestCurrentReadsTogether(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		wantRequests(maxCurrentReads)
+		wantRequests(maxConcurrentReads)
 		close(server.released)
 		workers.Wait()
 		wantRequests(100)

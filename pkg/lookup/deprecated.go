@@ -67,7 +67,7 @@ func (r *Reader) DeletionFacts(pv *corev1.PersistentVolume, unsavedPV string) pr
 }
 
 // indexesOf returns the indexes of the cache. A program that embeds the sidecar may supply a Cache
-// without them, in which case the result is a fallback.
+// without indexes, and then gets the fallback unindexed.
 func indexesOf(cache Cache) deletionIndexes {
 	if indexes, ok := cache.(deletionIndexes); ok {
 		return indexes

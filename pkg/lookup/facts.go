@@ -16,8 +16,8 @@ import (
 )
 
 // Facts gathers what provisioning.MakePlan needs to build the CreateVolume request for the claim,
-// such as its data source and topology. Each object is read once, and errors are returned in the
-// fields of the result.
+// such as its data source and topology. Each object is read once. Errors are returned in the fields
+// of the result, such as SourceErr.
 func (r *Reader) Facts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
 ) provisioning.Facts {
@@ -27,14 +27,16 @@ func (r *Reader) Facts(
 	}
 
 	r.readSource(ctx, &facts)
+	// Read the VolumeAttributesClass if the feature is enabled and the claim names one, unless the
+	// claim is left to a volume populator.
 	if name := claim.Spec.VolumeAttributesClassName; facts.VACEnabled && name != nil && *name != "" &&
 		facts.Source.Kind != source.Populator {
 		facts.VAC, facts.VACErr = attributesclass.Get(ctx, r.Client, *name)
 	}
 
 	r.readTopology(ctx, &facts, where)
-	// If this fails, the selected node is assumed to reach the data source.
-	_ = r.readReach(ctx, &facts)
+	// If the check fails, assume that the selected node can reach the data source.
+	_ = r.checkSourceReach(ctx, &facts)
 	return facts
 }
 
@@ -75,6 +77,7 @@ func (r *Reader) cachedFacts(
 	return facts
 }
 
+// readTopology sets facts.Requirement. For a clone, it must be called after readSource.
 func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, where provisioning.Placement) {
 	if r.Topologies == nil || facts.TranslateErr != nil {
 		return
@@ -113,11 +116,12 @@ func (r *Reader) readSource(ctx context.Context, facts *provisioning.Facts) {
 // readSnapshot reads the source VolumeSnapshot and, if it is bound, its VolumeSnapshotContent.
 func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.Facts) {
 	snapshots := r.Snapshots.SnapshotV1()
-	facts.Snapshot, facts.ContentErr = foundSnapshot(
+	facts.Snapshot, facts.ContentErr = snapshotOrNil(
 		snapshots.VolumeSnapshots(facts.Source.Namespace).Get(ctx, facts.Source.Name, metav1.GetOptions{}))
+
 	if facts.Snapshot != nil && facts.Snapshot.Status != nil &&
 		facts.Snapshot.Status.BoundVolumeSnapshotContentName != nil {
-		facts.Content, facts.ContentErr = foundSnapshot(snapshots.VolumeSnapshotContents().Get(
+		facts.Content, facts.ContentErr = snapshotOrNil(snapshots.VolumeSnapshotContents().Get(
 			ctx, *facts.Snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{}))
 	}
 }
@@ -126,13 +130,14 @@ func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.Facts) {
 func (r *Reader) readSourceClaim(ctx context.Context, facts *provisioning.Facts) {
 	facts.SourceClaim = r.Cache.Claim(facts.Source.Namespace, facts.Source.Name)
 	if facts.SourceClaim == nil {
-		// The cache may be out of date.
-		facts.SourceClaim, facts.ContentErr = found(r.Client.CoreV1().PersistentVolumeClaims(facts.Source.Namespace).Get(
-			ctx, facts.Source.Name, metav1.GetOptions{}))
+		// The cache may not have the claim yet, so ask the API server.
+		facts.SourceClaim, facts.ContentErr = objectOrNil(
+			r.Client.CoreV1().PersistentVolumeClaims(facts.Source.Namespace).
+				Get(ctx, facts.Source.Name, metav1.GetOptions{}))
 	}
 
 	if facts.SourceClaim != nil && facts.SourceClaim.Spec.VolumeName != "" {
-		facts.SourcePV, facts.ContentErr = found(r.Client.CoreV1().PersistentVolumes().Get(
+		facts.SourcePV, facts.ContentErr = objectOrNil(r.Client.CoreV1().PersistentVolumes().Get(
 			ctx, facts.SourceClaim.Spec.VolumeName, metav1.GetOptions{}))
 	}
 	r.translateSource(facts)
@@ -151,13 +156,13 @@ func (r *Reader) translateSource(facts *provisioning.Facts) {
 	}
 }
 
-// foundSnapshot is like found, but for VolumeSnapshots and their contents. The API server also
+// snapshotOrNil is like objectOrNil, but for VolumeSnapshots and their contents. The API server also
 // answers NotFound if their CRDs are not installed, which must not be taken for a missing object.
-func foundSnapshot[T any](object *T, err error) (*T, error) {
+func snapshotOrNil[T any](object *T, err error) (*T, error) {
 	if apierr.NotServed(err) {
 		return nil, source.ErrSnapshotsNotServed
 	}
-	return found(object, err)
+	return objectOrNil(object, err)
 }
 
 // RequestFacts returns the cached objects that the DeleteVolume request depends on. It leaves out

@@ -92,7 +92,7 @@ func TestFoundSnapshot(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			snapshot, err := foundSnapshot(client.SnapshotV1().VolumeSnapshots("ns").Get(t.Context(), "s", metav1.GetOptions{}))
+			snapshot, err := snapshotOrNil(client.SnapshotV1().VolumeSnapshots("ns").Get(t.Context(), "s", metav1.GetOptions{}))
 			if snapshot != nil || !errors.Is(err, tc.want) {
 				t.Errorf("snapshot %v, error %v, want %v", snapshot, err, tc.want)
 			}

@@ -15,9 +15,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// readReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity of
-// the PersistentVolume to clone. After an error, the answer is unknown and the field is false.
-func (r *Reader) readReach(ctx context.Context, facts *provisioning.Facts) error {
+// checkSourceReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity
+// of the PersistentVolume to clone. After an error, the answer is unknown and the field is false.
+func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.Facts) error {
 	nodes, ok := r.Topologies.(optional.NodeLabels)
 	if !ok || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
 		return nil
@@ -28,20 +28,21 @@ func (r *Reader) readReach(ctx context.Context, facts *provisioning.Facts) error
 }
 
 // LocateSource returns where the claim's data source is, and whether this node can reach it. It is
-// for --node-deployment, where each node runs a sidecar. An error says why the location is not
-// known yet. The source of a clone is read from the API server only if the caches can't tell, so
-// the source's own node sends no request.
+// for --node-deployment, where each node runs a sidecar, and the sidecars compete for a claim. An
+// error says why the location is not known yet. The source of a clone is read from the API server
+// only if it isn't cached, so the node that has the source sends no request.
 func (r *Reader) LocateSource(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (provisioning.SourcePlace, error) {
 	facts := provisioning.Facts{Claim: claim, SelectedNode: r.Node}
 	facts.Source, facts.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
+	// A snapshot can have a location. The source of a clone has one only if the driver has topology.
 	if hasPlace := facts.Source.Kind == source.Snapshot ||
 		facts.Source.Kind == source.Claim && r.Topologies != nil; !hasPlace || facts.SourceErr != nil {
-		return provisioning.SourcePlace{}, nil //nolint:nilerr // The claim's owner reports an invalid reference.
+		return provisioning.SourcePlace{}, nil //nolint:nilerr // The node that takes the claim reports SourceErr.
 	}
 
-	if err := r.readPlace(ctx, &facts); err != nil {
+	if err := r.readSourcePlace(ctx, &facts); err != nil {
 		return provisioning.SourcePlace{}, fmt.Errorf(
 			"no node takes the PVC until it is known where its data source %s %s/%s is: %w",
 			facts.Source.KindName, facts.Source.Namespace, facts.Source.Name, err)
@@ -49,8 +50,8 @@ func (r *Reader) LocateSource(
 	return facts.SourcePlace(), nil
 }
 
-// readPlace reads the facts that Facts.SourcePlace needs.
-func (r *Reader) readPlace(ctx context.Context, facts *provisioning.Facts) error {
+// readSourcePlace reads the facts that Facts.SourcePlace needs.
+func (r *Reader) readSourcePlace(ctx context.Context, facts *provisioning.Facts) error {
 	if granted, err := r.isGranted(facts); !granted {
 		return cmp.Or(err, errors.New("no ReferenceGrant allows its use"))
 	}
@@ -64,12 +65,13 @@ func (r *Reader) readPlace(ctx context.Context, facts *provisioning.Facts) error
 
 	facts.SourcePV, facts.ContentErr = r.pvOfClaim(ctx,
 		types.NamespacedName{Namespace: facts.Source.Namespace, Name: facts.Source.Name})
+	// translateSource converts an in-tree PV to its CSI form, and clears SourcePV if that fails.
 	if r.translateSource(facts); facts.SourcePV == nil {
 		return cmp.Or(facts.ContentErr, errors.New("it is not found, or not bound yet"))
 	}
-	if err := r.readReach(ctx, facts); err != nil {
-		// Nodes that reach the source get the first chance to take the claim. A node that can't
-		// tell must not be among them.
+	if err := r.checkSourceReach(ctx, facts); err != nil {
+		// Nodes that can reach the source get the first chance to take the claim. This node doesn't
+		// know whether it can, so it must not get that chance.
 		facts.SourceOutOfReach = true
 	}
 	return nil
@@ -89,6 +91,7 @@ func (r *Reader) pvOfClaim(ctx context.Context, name types.NamespacedName) (*cor
 		return pv, nil
 	}
 
+	// The caches of this node don't have the PV, so ask the API server.
 	claim, err := getNamedClaim(ctx, r.Client, name.Namespace, name.Name)
 	if claim == nil || claim.Spec.VolumeName == "" {
 		return nil, err
@@ -96,8 +99,8 @@ func (r *Reader) pvOfClaim(ctx context.Context, name types.NamespacedName) (*cor
 
 	pv, err := r.PV(ctx, claim.Spec.VolumeName)
 	if pv != nil && r.HandleOf(pv) == "" {
-		// No node can clone the volume of another driver. Without the affinity, any node may take
-		// the PVC and report that error.
+		// The PV belongs to another driver, so no node can clone it. Without the node affinity, any
+		// node may take the new PVC and report the error.
 		pv.Spec.NodeAffinity = nil
 	}
 	return pv, err

@@ -53,10 +53,12 @@ type Reader struct {
 	Snapshots snapshotclient.Interface
 	Cache     Cache
 	Settings  provisioning.Settings
+
 	// DeletionClient has its own rate limit, for reads that confirm a deletion. It defaults to Client.
 	DeletionClient kubernetes.Interface
 	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave. It defaults to DeletionClient.
 	BeforeSaveClient kubernetes.Interface
+
 	// Topologies is nil if the driver does not support topology.
 	Topologies Topologies
 	// Translator is nil if the driver replaces no in-tree plugin.
@@ -69,13 +71,14 @@ type Reader struct {
 	// NodeTopology is the topology of that node, or nil if it is unknown.
 	NodeTopology *csi.Topology
 
-	// listedPVs supplements the cache of PVs until that has caught up.
+	// listedPVs supplements the cache of PVs until Cache.CaughtUp is true.
 	listedPVs sharedList[*volumeList]
 	// listedAttachments does the same for VolumeAttachments, by the name of their PV.
 	listedAttachments sharedList[nameIndex]
 	// listedNamesakes does the same for the driver's PVs, by the namespace and name in claimRef.
 	listedNamesakes sharedList[nameIndex]
 
+	// currentReads limits the concurrent requests of Current.
 	currentReads readLimit
 }
 
@@ -101,11 +104,11 @@ func getNamedClaim(
 	ctx context.Context, client kubernetes.Interface, namespace, name string,
 ) (*corev1.PersistentVolumeClaim, error) {
 	claims := client.CoreV1().PersistentVolumeClaims(namespace)
-	live, err := found(claims.Get(ctx, name, metav1.GetOptions{}))
+	live, err := objectOrNil(claims.Get(ctx, name, metav1.GetOptions{}))
 	if apierrors.IsForbidden(err) {
-		// Fall back to a list. The sidecar has that permission, or its caches would not work.
+		// The sidecar may lack permission to get PVCs. It can list them, or its caches would not work.
 		var list *corev1.PersistentVolumeClaimList
-		if list, err = claims.List(ctx, named(name)); err == nil && len(list.Items) > 0 {
+		if list, err = claims.List(ctx, listOptionsFor(name)); err == nil && len(list.Items) > 0 {
 			live = &list.Items[0]
 		}
 	}
@@ -123,10 +126,10 @@ func (r *Reader) PV(ctx context.Context, name string) (*corev1.PersistentVolume,
 
 func getPV(ctx context.Context, client kubernetes.Interface, name string) (*corev1.PersistentVolume, error) {
 	pvs := client.CoreV1().PersistentVolumes()
-	live, err := found(pvs.Get(ctx, name, metav1.GetOptions{}))
+	live, err := objectOrNil(pvs.Get(ctx, name, metav1.GetOptions{}))
 	if apierrors.IsForbidden(err) {
 		var list *corev1.PersistentVolumeList
-		list, err = pvs.List(ctx, named(name))
+		list, err = pvs.List(ctx, listOptionsFor(name))
 		if err == nil && len(list.Items) > 0 {
 			live = &list.Items[0]
 		}
@@ -137,42 +140,43 @@ func getPV(ctx context.Context, client kubernetes.Interface, name string) (*core
 	return live, nil
 }
 
-// earlierNames is implemented by a Cache that can find a claim's PersistentVolume even if that was
-// named under earlier values of the --volume-name-* flags. See Settings.HasEarlierName.
-type earlierNames interface {
+// claimUIDIndex is implemented by a Cache that can find a PersistentVolume by the UID of its claim.
+// That works even if the --volume-name-* flags have changed since. See Settings.HasEarlierName.
+type claimUIDIndex interface {
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume
 }
 
-var _ earlierNames = (*cluster.Informers)(nil)
+var _ claimUIDIndex = (*cluster.Informers)(nil)
 
 // ExistingPV returns the cached PersistentVolume that has the name of the claim's volume, or nil if
-// there is none. That PersistentVolume may belong to another claim. If one was saved for the claim
-// before the --volume-name-* flags changed, ExistingPV returns that one instead.
+// there is none. The result may belong to another claim. If the claim already got a PersistentVolume
+// before the --volume-name-* flags changed, ExistingPV returns that PersistentVolume instead.
 func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
 	name, err := r.Settings.ClaimVolumeName(claim)
 	if err != nil {
 		return nil
 	}
-	return r.orEarlier(r.Cache.PV(name), claim.UID)
+	return r.preferOwnPV(r.Cache.PV(name), claim.UID)
 }
 
-// orEarlier returns pv if it belongs to the claim. Otherwise it prefers a PersistentVolume that was
-// saved for the claim under an earlier name, and falls back to pv, which may be nil.
-func (r *Reader) orEarlier(pv *corev1.PersistentVolume, claim types.UID) *corev1.PersistentVolume {
-	cache, ok := r.Cache.(earlierNames)
-	if !ok || pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claim {
+// preferOwnPV returns pv if it belongs to the claim. If not, it looks for a PersistentVolume that
+// was saved for the claim under an earlier name. If it finds none, it returns pv, which may be nil.
+func (r *Reader) preferOwnPV(pv *corev1.PersistentVolume, claimUID types.UID) *corev1.PersistentVolume {
+	cache, ok := r.Cache.(claimUIDIndex)
+	if !ok ||
+		pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claimUID {
 		return pv
 	}
-	return cmp.Or(cache.PVOfClaim(claim), pv)
+	return cmp.Or(cache.PVOfClaim(claimUID), pv)
 }
 
-// named returns the options to list the one object with that name.
-func named(name string) metav1.ListOptions {
+// listOptionsFor returns the options to list the one object with that name.
+func listOptionsFor(name string) metav1.ListOptions {
 	return metav1.ListOptions{FieldSelector: fields.OneTermEqualSelector(metav1.ObjectNameField, name).String()}
 }
 
-// found takes the results of a Get, and turns a NotFound error into a nil object without an error.
-func found[T any](object *T, err error) (*T, error) {
+// objectOrNil takes the results of a Get, and turns NotFound into a nil object without an error.
+func objectOrNil[T any](object *T, err error) (*T, error) {
 	if apierrors.IsNotFound(err) {
 		return nil, nil //nolint:nilnil // The object does not exist.
 	}

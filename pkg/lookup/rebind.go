@@ -36,13 +36,15 @@ func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.
 		types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name})
 }
 
-// NamesakeNames returns the names of the claim's possible namesakes, perhaps with duplicates. Until the
-// cache has caught up with the previous process's writes, it also uses a list that all callers share.
+// NamesakeNames returns the names of the claim's possible namesakes, perhaps with duplicates. After
+// a start or a change of leader, the cache may lack the last writes of the previous process. Until
+// the cache has caught up, the names also come from a list from the API server.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
 	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
 	if err != nil {
 		return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 	}
+
 	names := slices.Clone(listed[namesakeKey(claim.Namespace, claim.Name)])
 	for _, pv := range r.CachedNamesakes(claim) {
 		names = append(names, pv.Name)
@@ -92,7 +94,8 @@ func (r *Reader) RebindFacts(
 		}
 	}
 
-	// The claim is read last. Otherwise a volume could belong to a later claim of the same name.
+	// Read the claim last. If it still exists, no volume above can belong to a later claim of its
+	// name.
 	facts.Claim, err = r.Claim(ctx, claim.Namespace, claim.Name, claim.UID)
 	return facts, err
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
-// caughtUpPoll is how often a running list checks whether the cache has made it unnecessary.
+// caughtUpPoll is how often a running LIST request checks whether the informer cache has caught up,
+// which makes the request unnecessary.
 const caughtUpPoll = 50 * time.Millisecond
 
 // errCaughtUp is the cause with which an unnecessary list is canceled.
@@ -31,9 +32,9 @@ type nameIndex map[string][]string
 // sharedList lists a resource from the API server until its informer cache has caught up. After a
 // start or a change of leader, the cache may lack the last writes of the previous process.
 //
-// One list is enough for all workers. Any later change has a higher resource version than the
-// takeover, so the cache has caught up by the time it shows that change. The zero value is ready
-// for use, and a sharedList is safe for concurrent use.
+// One list is enough for all workers. Any later change has a higher resource version than this
+// process's takeover. So by the time the cache shows such a change, it has caught up. The zero
+// value is ready for use, and a sharedList is safe for concurrent use.
 type sharedList[Index nameIndex | *volumeList] struct {
 	listing singleflight.Group
 	// index is the result of the list. It is nil before the list, and after the cache has caught up.
@@ -53,15 +54,16 @@ func (s *sharedList[Index]) get(
 		return nil, nil
 	}
 
+	// All callers use the same empty key, so they share one request.
 	result, err, _ := s.listing.Do("", func() (any, error) {
 		if index := s.index.Load(); index != nil {
 			return *index, nil
 		}
-		listing, cancel := untilCaughtUp(ctx, cache, resource)
+		listCtx, cancel := untilCaughtUp(ctx, cache, resource)
 		defer cancel()
 
-		index, err := list(listing)
-		if errors.Is(context.Cause(listing), errCaughtUp) {
+		index, err := list(listCtx)
+		if errors.Is(context.Cause(listCtx), errCaughtUp) {
 			return Index(nil), nil
 		}
 		if err == nil {
@@ -88,7 +90,7 @@ func untilCaughtUp(ctx context.Context, cache Cache, resource cluster.Resource) 
 // volumeList has the listed PersistentVolumes that may share data with the driver's volumes.
 type volumeList struct {
 	// cached has the names of the Bound PersistentVolumes that the cache has in the same version.
-	// That applies to nearly all, and copies of them would take more memory than the cache itself.
+	// Nearly all PersistentVolumes are like that, and copies would take more memory than the cache.
 	cached sets.Set[string]
 	// others has the remaining PersistentVolumes.
 	others guard.Index
@@ -107,8 +109,8 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 		if err != nil {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
-		// The checks before a deletion ignore the volumes of other nodes. A node's cache lacks
-		// them, so they would all be copied below.
+		// The checks before a deletion ignore the volumes of other drivers and nodes. A node's
+		// cache lacks the PVs of other nodes, so the code below would copy all of them.
 		if !r.MayShareData(pv) {
 			continue
 		}
@@ -116,7 +118,7 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 		switch cached := r.CachedPV(pv); {
 		case cached == nil || !sameVersion(cached, pv):
 			pv.ManagedFields = nil
-			list.others.Add(r.VolumeOf(pv.DeepCopy())) // The copy lets the page be freed.
+			list.others.Add(r.VolumeOf(pv.DeepCopy())) // The copy lets the page of the list be freed.
 		case cached.Status.Phase == corev1.VolumeBound:
 			list.cached.Insert(cached.Name)
 		default:
@@ -139,10 +141,11 @@ func (r *Reader) listAttachments(ctx context.Context) (nameIndex, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		isSame := func(cached *storagev1.VolumeAttachment) bool { return sameVersion(cached, attachment) }
-		if pv := attachment.Spec.Source.PersistentVolumeName; pv != nil &&
-			!slices.ContainsFunc(r.Cache.AttachmentsOf(*pv), isSame) {
-			index[*pv] = append(index[*pv], attachment.Name)
+		if pvName := attachment.Spec.Source.PersistentVolumeName; pvName != nil &&
+			!slices.ContainsFunc(r.Cache.AttachmentsOf(*pvName), isSame) {
+			index[*pvName] = append(index[*pvName], attachment.Name)
 		}
 	}
 	return index, nil

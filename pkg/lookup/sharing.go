@@ -17,8 +17,8 @@ import (
 )
 
 // deletionIndexes is implemented by a Cache that has the indexes for the guards, which are the
-// checks that decide whether a volume may be deleted. Volumes can share data by having the same
-// handle or the same directory, such as an NFS path, so deleting one can erase another.
+// checks that decide whether a volume may be deleted. Two volumes share data if they have the same
+// handle or the same directory, such as an NFS path. Deleting one of them can then erase the other.
 type deletionIndexes interface {
 	PVsByPath(path string) []*corev1.PersistentVolume
 	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
@@ -51,41 +51,43 @@ func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
 		r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)), time.Now())
 }
 
-// Sharing returns the volumes of the cached PersistentVolumes whose data DeleteVolume for v may
-// erase, including v itself. They are sorted by name.
-func (r *Reader) Sharing(v provisioning.Volume) []provisioning.Volume {
-	return r.volumesOf(r.cachedCandidates(v), v.SharesData)
+// Sharing returns the volumes whose data may be erased by a DeleteVolume call for vol, including
+// vol itself. They come from the cached PersistentVolumes, and are sorted by name.
+func (r *Reader) Sharing(vol provisioning.Volume) []provisioning.Volume {
+	return r.volumesOf(r.cachedCandidates(vol), vol.SharesData)
 }
 
-// cachedCandidates returns the cached PersistentVolumes that have the handle of v or the path that
-// its deletion erases. The result may contain duplicates.
-func (r *Reader) cachedCandidates(v provisioning.Volume) []*corev1.PersistentVolume {
-	pvs := r.Cache.PVsByHandle(v.Handle)
-	if v.Directory.Known {
-		pvs = append(pvs, indexesOf(r.Cache).PVsByPath(v.Directory.Path)...)
+// cachedCandidates returns the cached PersistentVolumes that have the handle of vol, or that use
+// the directory which is deleted with vol. The result may contain duplicates.
+func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentVolume {
+	pvs := r.Cache.PVsByHandle(vol.Handle)
+	if vol.Directory.Known {
+		pvs = append(pvs, indexesOf(r.Cache).PVsByPath(vol.Directory.Path)...)
 	}
 	return pvs
 }
 
-// ReleasedSharing returns the volumes for which volume.ShouldDelete is true, and whose deletion may
-// erase the data of v. It is fast even if thousands of bound volumes share one directory.
-func (r *Reader) ReleasedSharing(v provisioning.Volume) []provisioning.Volume {
-	pvs := r.Cache.PVsByHandle(v.Handle)
-	if v.Directory.Path != "" {
-		pvs = append(pvs, indexesOf(r.Cache).ReleasedPVsByPath(v.Directory.Path)...)
+// ReleasedSharing looks in the opposite direction from Sharing. It returns the volumes that are to
+// be deleted (volume.ShouldDelete), and whose deletion may erase the data of vol. It is fast even
+// if thousands of bound volumes share one directory.
+func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume {
+	pvs := r.Cache.PVsByHandle(vol.Handle)
+	if vol.Directory.Path != "" {
+		pvs = append(pvs, indexesOf(r.Cache).ReleasedPVsByPath(vol.Directory.Path)...)
 	}
-	return r.releasedSharing(v, pvs)
+	return r.filterReleasedSharing(vol, pvs)
 }
 
-func (r *Reader) releasedSharing(v provisioning.Volume, pvs []*corev1.PersistentVolume) []provisioning.Volume {
+func (r *Reader) filterReleasedSharing(vol provisioning.Volume, pvs []*corev1.PersistentVolume) []provisioning.Volume {
 	released := slices.DeleteFunc(pvs, func(pv *corev1.PersistentVolume) bool { return !volume.ShouldDelete(pv) })
-	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(v) })
+	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(vol) })
 }
 
 // MayShareData reports whether pv could share data with a volume that this process deletes.
 func (r *Reader) MayShareData(pv *corev1.PersistentVolume) bool {
 	if directory.IsStaticNFS(pv) {
-		// Sidecars that run on each node ignore these PVs, which would cost memory on every node.
+		// A hand-written NFS PV can mount a directory of the driver. Sidecars that run on each node
+		// ignore these PVs, which would cost memory on every node.
 		return r.Node == ""
 	}
 	return r.HandleOf(pv) != "" && !r.OnOtherNode(pv)
@@ -105,69 +107,74 @@ func (r *Reader) volumesOf(
 	return found
 }
 
-// CurrentSharing is like Sharing, but also reflects the last writes of the previous process. Until
-// the cache has caught up with those, the volumes come from one list that all callers share.
-func (r *Reader) CurrentSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
+// CurrentSharing is like Sharing, but is also correct after a start or a change of leader, when the
+// cache may lack the last writes of the previous process. Until the cache has caught up, the
+// volumes come from one list of all PersistentVolumes, which the callers share.
+func (r *Reader) CurrentSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
 	case err != nil:
 		return nil, err
-	case listed == nil:
-		return r.Sharing(v), nil
+	case listed == nil: // The cache has caught up.
+		return r.Sharing(vol), nil
 	}
 
-	confirmed := slices.DeleteFunc(r.cachedCandidates(v), func(pv *corev1.PersistentVolume) bool {
+	// Use a cached PV only if the list has confirmed it. listed.others has the remaining PVs.
+	stillCurrent := slices.DeleteFunc(r.cachedCandidates(vol), func(pv *corev1.PersistentVolume) bool {
 		return !listed.cached.Has(pv.Name)
 	})
-	return r.volumesOf(append(confirmed, listed.others.Candidates(v)...), v.SharesData), nil
+	return r.volumesOf(append(stillCurrent, listed.others.Candidates(vol)...), vol.SharesData), nil
 }
 
 // CurrentReleasedSharing is like ReleasedSharing, but uses the shared list until the cache has
 // caught up, as CurrentSharing does.
-func (r *Reader) CurrentReleasedSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
+func (r *Reader) CurrentReleasedSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
 	case err != nil:
 		return nil, err
-	case listed == nil:
-		return r.ReleasedSharing(v), nil
+	case listed == nil: // The cache has caught up.
+		return r.ReleasedSharing(vol), nil
 	}
-	return r.releasedSharing(v, listed.others.Candidates(v)), nil
+
+	// listed.cached has only Bound PVs, so listed.others is enough.
+	return r.filterReleasedSharing(vol, listed.others.Candidates(vol)), nil
 }
 
 // LiveSharing is like CurrentSharing, but then reads each PersistentVolume from the API server. It
-// leaves out the PersistentVolume of v itself.
-func (r *Reader) LiveSharing(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
-	current, err := r.CurrentSharing(ctx, v)
+// leaves out the PersistentVolume of vol itself.
+func (r *Reader) LiveSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
+	current, err := r.CurrentSharing(ctx, vol)
 	if err != nil {
 		return nil, err
 	}
 
 	var names []string
-	for _, other := range append(current, r.Sharing(v)...) {
-		if v.PV == nil || other.Name != v.Name {
+	for _, other := range append(current, r.Sharing(vol)...) {
+		// If vol has no PV, a PV with the same name counts like any other.
+		if vol.PV == nil || other.Name != vol.Name {
 			names = append(names, other.Name)
 		}
 	}
 
-	if v.Directory.Known && v.Claim.Name != "" {
+	if vol.Directory.Known && vol.Claim.Name != "" {
 		// Another process may have given the directory to a new claim of the same name, and the
 		// watch may not show that yet.
-		claim, err := getNamedClaim(ctx, r.deletionClient(), v.Claim.Namespace, v.Claim.Name)
+		claim, err := getNamedClaim(ctx, r.deletionClient(), vol.Claim.Namespace, vol.Claim.Name)
 		if err != nil {
 			return nil, err
 		}
-		if claim != nil && claim.Spec.VolumeName != "" && claim.Spec.VolumeName != v.Name {
+		if claim != nil && claim.Spec.VolumeName != "" && claim.Spec.VolumeName != vol.Name {
 			names = append(names, claim.Spec.VolumeName)
 		}
 	}
-	return r.readSharing(ctx, v, names)
+	return r.readSharing(ctx, vol, names)
 }
 
 // readSharing reads the named PersistentVolumes from the API server, and returns the volumes whose
-// data DeleteVolume for v may erase.
+// data DeleteVolume for vol may erase.
 func (r *Reader) readSharing(
-	ctx context.Context, v provisioning.Volume, names []string,
+	ctx context.Context, vol provisioning.Volume, names []string,
 ) ([]provisioning.Volume, error) {
 	var pvs []*corev1.PersistentVolume
 	slices.Sort(names)
@@ -180,12 +187,13 @@ func (r *Reader) readSharing(
 			pvs = append(pvs, pv)
 		}
 	}
-	return r.volumesOf(pvs, v.SharesData), nil
+	return r.volumesOf(pvs, vol.SharesData), nil
 }
 
 // OtherPVs returns the PersistentVolumes with the handle, other than the one named except. Like
 // LiveSharing, it reads them from the API server.
 func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1.PersistentVolume, error) {
+	// The placeholder in the field PV makes LiveSharing leave out the PersistentVolume named except.
 	sharing, err := r.LiveSharing(ctx, provisioning.Volume{Name: except, Handle: handle, PV: &corev1.PersistentVolume{}})
 	var others []*corev1.PersistentVolume
 	for _, other := range sharing {
@@ -194,15 +202,16 @@ func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1
 	return others, err
 }
 
-// CheckVolumeUnused returns an error if another volume may need the data of v, which has no
+// CheckVolumeUnused returns an error if another volume may need the data of vol, which has no
 // PersistentVolume. It checks the cache first, and then the API server.
-func (r *Reader) CheckVolumeUnused(ctx context.Context, v provisioning.Volume) error {
-	if err := provisioning.CheckUnused(v, r.Sharing(v)); err != nil {
+func (r *Reader) CheckVolumeUnused(ctx context.Context, vol provisioning.Volume) error {
+	if err := provisioning.CheckUnused(vol, r.Sharing(vol)); err != nil {
 		return err
 	}
-	sharing, err := r.LiveSharing(ctx, v)
+	sharing, err := r.LiveSharing(ctx, vol)
 	if err != nil {
 		return err
 	}
-	return provisioning.CheckUnused(v, append(sharing, r.Sharing(v)...)) // The cache may be newer by now.
+	// The cache may have gained a PV during the requests, so include it again.
+	return provisioning.CheckUnused(vol, append(sharing, r.Sharing(vol)...))
 }

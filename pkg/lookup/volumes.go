@@ -30,6 +30,7 @@ func (r *Reader) HandleOf(pv *corev1.PersistentVolume) string {
 
 // ProvisionedPV returns the cached PersistentVolume that was provisioned for the claim, or nil.
 func (r *Reader) ProvisionedPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
+	// With an empty handle, IsVolumeOf accepts any volume of the driver.
 	if pv := r.ExistingPV(claim); pv != nil && r.Settings.IsVolumeOf(pv, claim.UID, "", r.Translator) {
 		return pv
 	}
@@ -80,8 +81,8 @@ func (r *Reader) PVsByHandle(handle string) []*corev1.PersistentVolume {
 	return slices.DeleteFunc(r.Cache.PVsByHandle(handle), r.OnOtherNode)
 }
 
-// OnOtherNode reports whether pv belongs to another node with --node-deployment. For an in-tree
-// volume, that must hold for its CSI translation too.
+// OnOtherNode reports whether pv belongs to another node with --node-deployment. An in-tree PV
+// counts only if its CSI translation belongs to another node too.
 func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 	return intree.OnOtherNode(&r.Settings, r.Translator, pv, r.Node, r.NodeTopology)
 }
@@ -122,8 +123,8 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 	return nil
 }
 
-// CheckDetachedLive is like CheckDetached, but also consults a list that all callers share while
-// the cache is still catching up after a start or a change of leader.
+// CheckDetachedLive is like CheckDetached. After a start or a change of leader, the cache may lack
+// recent VolumeAttachments. Until it has caught up, a list from the API server is checked too.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
 	if err := r.CheckDetached(pv); err != nil {
 		return err
@@ -135,7 +136,7 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 	}
 	// The list may be old, so check that each attachment still exists.
 	for _, name := range listed[pv.Name] {
-		live, err := r.deletionClient().StorageV1().VolumeAttachments().List(ctx, named(name))
+		live, err := r.deletionClient().StorageV1().VolumeAttachments().List(ctx, listOptionsFor(name))
 		if err != nil {
 			return fmt.Errorf("read VolumeAttachment %s: %w", name, err)
 		}
@@ -144,6 +145,6 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 		}
 	}
 
-	// Check the cache again, because the list omits attachments that have reached it meanwhile.
+	// Check the cache again, because the list leaves out attachments that were cached in the meantime.
 	return r.CheckDetached(pv)
 }
