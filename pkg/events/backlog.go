@@ -34,25 +34,25 @@ type objectKey struct {
 	name      string
 }
 
-func keyOf(event *corev1.Event) objectKey {
+func objectKeyOf(event *corev1.Event) objectKey {
 	object := &event.InvolvedObject
 	return objectKey{uid: object.UID, namespace: object.Namespace, name: object.Name}
 }
 
 // objectEvents has the unwritten events of one object, oldest first.
 type objectEvents struct {
-	events       []*pending
+	events       []*pendingEvent
 	messageBytes int
 }
 
-// pending is an event with the state of the attempts to write it. Once it is in the backlog, only
-// the worker that is handling its object may change it.
-type pending struct {
+// pendingEvent is an unwritten event, with the state of the attempts to write it. Once it is in the
+// backlog, only the worker that is handling its object may change it.
+type pendingEvent struct {
 	event *corev1.Event
 	// replaced is the number of earlier repeats that were held back, and that this event stands for.
 	replaced int32
-	// isFirst exempts a success, or an object's first event of its kind, from the spam filter.
-	isFirst bool
+	// spamExempt exempts a success, or the first event of an eventGroup, from the spam filter.
+	spamExempt bool
 	// correlated is the result of client-go's correlator, kept from the first attempt for retries.
 	correlated *record.EventCorrelateResult
 	// tries is the number of failed attempts that count toward maxTries.
@@ -61,16 +61,18 @@ type pending struct {
 	responses int64
 }
 
-// add appends the event and returns its position among its object's, from 1, or 0 if there is no room.
-func (b *backlog) add(p *pending) (position int) {
-	event := p.event
+// add appends the event, and returns how many events its object now has. It returns 0 if the
+// backlog has no room for the event.
+func (b *backlog) add(pending *pendingEvent) (objectEventCount int) {
+	event := pending.event
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	size := len(event.Message)
 	if b.eventCount >= maxEvents || b.messageBytes+size > maxBytes {
 		return 0
 	}
-	key := keyOf(event)
+	key := objectKeyOf(event)
 	object := b.objects[key]
 	if object == nil {
 		object = &objectEvents{}
@@ -82,7 +84,7 @@ func (b *backlog) add(p *pending) (position int) {
 	if b.eventCount == 0 {
 		b.emptied = make(chan struct{})
 	}
-	object.events = append(object.events, p)
+	object.events = append(object.events, pending)
 	object.messageBytes += size
 	b.objects[key] = object
 	b.eventCount++
@@ -91,7 +93,7 @@ func (b *backlog) add(p *pending) (position int) {
 }
 
 // oldest returns the oldest event of an object, which must have one.
-func (b *backlog) oldest(key objectKey) *pending {
+func (b *backlog) oldest(key objectKey) *pendingEvent {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.objects[key].events[0]
@@ -108,6 +110,7 @@ func (b *backlog) removeOldest(key objectKey) (left int) {
 	if len(object.events) == 0 {
 		delete(b.objects, key)
 	}
+
 	b.eventCount--
 	b.messageBytes -= size
 	if b.eventCount == 0 {

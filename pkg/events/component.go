@@ -62,7 +62,7 @@ func (r *componentRecorder) AnnotatedEventf(
 	object runtime.Object, annotations map[string]string, eventType, reason, format string, args ...any,
 ) {
 	logger := r.writer.logger
-	message := fit(fmt.Sprintf(format, args...))
+	message := fitMessage(fmt.Sprintf(format, args...))
 	ref, err := reference.GetReference(scheme.Scheme, object)
 	if err != nil {
 		logger.Error(err, "Cannot record event: no reference to its object", "reason", reason, "message", message)

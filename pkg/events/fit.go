@@ -8,27 +8,27 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
-// fit shortens a message to the size limit of an event. It never cuts through a suggested kubectl
-// command in backquotes, because somebody would paste what is left. Nor does it cut the text before
-// a command that it keeps, because that text warns of the command's dangers.
-func fit(message string) string {
+// fitMessage shortens a message to the size limit of an event. Some messages suggest a kubectl command
+// in backquotes. fitMessage never cuts through such a command, because somebody would paste what is
+// left. If it keeps a command, it also keeps the text before it, which warns of the dangers.
+func fitMessage(message string) string {
 	if len(message) <= text.MaxEventBytes {
-		return text.Cut(message, text.MaxEventBytes)
+		return text.Cut(message, text.MaxEventBytes) // Cut also replaces invalid UTF-8.
 	}
 
 	message = strings.ToValidUTF8(message, string(utf8.RuneError))
-	kept := 0 // This is the length of the prefix that must not be cut.
+	protectedLen := 0 // This is the length of the prefix that must not be cut.
 	for _, command := range hint.FindCommands(message) {
 		start := command[0]
 		end := command[1]
 		if end > text.MaxEventBytes {
 			// This command doesn't fit, so drop it with its introduction and all that follows.
-			message = message[:kept] + withoutLastSentence(message[kept:start])
+			message = message[:protectedLen] + withoutLastSentence(message[protectedLen:start])
 			break
 		}
-		kept = end
+		protectedLen = end
 	}
-	return strings.Clone(message[:kept]) + text.Cut(message[kept:], text.MaxEventBytes-kept)
+	return strings.Clone(message[:protectedLen]) + text.Cut(message[protectedLen:], text.MaxEventBytes-protectedLen)
 }
 
 // withoutLastSentence drops the last sentence of a passage, which introduces the command after it.

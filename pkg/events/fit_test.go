@@ -15,7 +15,7 @@ func TestFitCutsNoCommand(t *testing.T) {
 	)
 	for padding := text.MaxEventBytes - 200; padding < text.MaxEventBytes+10; padding++ {
 		message := strings.Repeat("x", padding) + ". " + first + ". " + second + ". The API server returned: " + strings.Repeat("y", 20)
-		got := fit(message)
+		got := fitMessage(message)
 		if len(got) > text.MaxEventBytes {
 			t.Fatalf("%d bytes: %s", len(got), got)
 		}

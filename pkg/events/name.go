@@ -9,9 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// eventName returns the same name for equal events, even after a restart, so that a repeat increases
-// the count of the existing Event. client-go's names differ, because they contain the time. detail
-// distinguishes the event from others with the same object and reason.
+// eventName returns the name for an Event object. Equal events get the same name, even after a
+// restart, so that a repeat increases the count of the existing Event. client-go's names contain
+// the time instead. detail distinguishes the event from others with the same object and reason.
 func eventName(event *corev1.Event, detail string) string {
 	object := &event.InvolvedObject
 	hash := fnv.New64a()
@@ -21,16 +21,17 @@ func eventName(event *corev1.Event, detail string) string {
 		_, _ = hash.Write([]byte(part))
 		_, _ = hash.Write([]byte{0})
 	}
-	suffix := fmt.Sprintf(".%s%014x", rankOf(event.Reason), hash.Sum64()>>8)
 
+	// The suffix has 16 hex digits: two for sorting, and the upper 56 bits of the hash.
+	suffix := fmt.Sprintf(".%s%014x", sortPrefixOf(event.Reason), hash.Sum64()>>8)
 	length := min(len(object.Name), validation.DNS1123SubdomainMaxLength-len(suffix))
 	return strings.TrimRight(object.Name[:length], ".-") + suffix
 }
 
-// rankOf returns the digits that precede the hash in a name. kubectl lists events by name, at least
-// within a second, so these digits put the start of a provisioning attempt first and its success last.
-// They are high so that the events of external-provisioner and of earlier releases sort before ours.
-func rankOf(reason string) string {
+// sortPrefixOf returns the hex digits that precede the hash in a name. kubectl lists events by name,
+// at least within a second. These digits put the start of a provisioning attempt first and its success
+// last. They are high, so the events of external-provisioner and of earlier releases sort before ours.
+func sortPrefixOf(reason string) string {
 	switch {
 	case reason == reasonProvisioning:
 		return "dd"

@@ -29,6 +29,7 @@ type Progress func(uid types.UID) (claim *corev1.PersistentVolumeClaim, calling 
 
 // Recorder records the events of the controllers, and can drop repeats. It is safe for concurrent use.
 type Recorder struct {
+	// driver and provisioner record events under two source components. See NewRecorder.
 	driver      record.EventRecorder
 	provisioner record.EventRecorder
 	// progress is nil unless DropRepeated was called.
@@ -52,8 +53,8 @@ type lastEvents struct {
 	timer *time.Timer
 }
 
-// NewRecorder returns a Recorder that records all events. Those with FromProvisioner go to
-// provisioner, whose source component is external-provisioner, and the others go to driver.
+// NewRecorder returns a Recorder that records all events. An event with FromProvisioner goes to the
+// recorder provisioner, whose source component is external-provisioner. The rest go to driver.
 func NewRecorder(driver, provisioner record.EventRecorder) *Recorder {
 	return &Recorder{driver: driver, provisioner: provisioner, last: map[types.UID]*lastEvents{}}
 }
@@ -65,8 +66,8 @@ func (r *Recorder) DropRepeated(progress Progress) { r.progress = progress }
 
 // Record records the event. A long message is truncated.
 func (r *Recorder) Record(object Object, event provisioning.Event) {
-	event.Message = fit(event.Message)
-	if r.progress == nil || r.isNew(object.GetUID(), event) {
+	event.Message = fitMessage(event.Message)
+	if r.progress == nil || r.noteAndAllow(object.GetUID(), event) {
 		r.record(object, event)
 	}
 }
@@ -79,12 +80,13 @@ func (r *Recorder) record(object Object, event provisioning.Event) {
 	recorder.Event(object, event.Type, event.Reason, event.Message)
 }
 
-// isNew remembers the event, and returns false if it starts an attempt other than the first, or if it
-// repeats the last warning. Secondary warnings are compared only with each other.
-func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
+// noteAndAllow remembers the event, and reports whether to record it. It rejects the start of any
+// attempt but the first, and a warning that repeats the previous warning.
+func (r *Recorder) noteAndAllow(uid types.UID, event provisioning.Event) bool {
 	if !event.BeginsAttempt && event.Type != corev1.EventTypeWarning {
 		return true
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last, ok := r.last[uid]
@@ -94,6 +96,7 @@ func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
 	}
 
 	if event.BeginsAttempt {
+		// Schedule the one event that reports the progress of a slow claim.
 		if last.timer == nil && !last.progressReported && !r.stopped {
 			last.timer = time.AfterFunc(progressAfter, func() {
 				//nolint:forbidigo // A timer has no context.
@@ -105,17 +108,18 @@ func (r *Recorder) isNew(uid types.UID, event provisioning.Event) bool {
 		return !repeated
 	}
 
-	message := &last.failure
+	// Secondary warnings are compared only with each other.
+	lastMessage := &last.failure
 	if event.Secondary {
-		message = &last.secondary
+		lastMessage = &last.secondary
 	}
-	repeated := *message == event.Message
-	*message = event.Message
+	repeated := *lastMessage == event.Message
+	*lastMessage = event.Message
 	return !repeated
 }
 
-// reportProgress records that the claim is still being provisioned. If it is not, nothing is
-// recorded, and the next attempt starts the timer again.
+// reportProgress records an event that says that the claim is still being provisioned. If the claim
+// is no longer being provisioned, it records nothing, and the next attempt starts the timer again.
 func (r *Recorder) reportProgress(uid types.UID, last *lastEvents) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -20,67 +20,69 @@ const (
 	// filter counts for each object, so it lets thousands of failing claims overload etcd.
 	repeatQPS   = 5
 	repeatBurst = 25
-	// An event bypasses that limit between minRefresh and maxRefresh after its last write. The API
-	// server removes it after an hour, and the kubectl plugin needs it to explain a failure.
+	// The API server removes an event after an hour, but the kubectl plugin needs the event to
+	// explain a failure. So a repeat bypasses the rate limit at a random time between minRefresh
+	// and maxRefresh after the last write.
 	minRefresh = 20 * time.Minute
-	maxRefresh = 40*time.Minute - refreshEvery
-	// refreshEvery is the time between two searches for such events.
-	refreshEvery = time.Minute
-	// maxKinds limits the kinds of event that are remembered for an object whose messages keep
-	// changing. Events of further kinds are limited only by the spam filter.
-	maxKinds = 16
+	maxRefresh = 40*time.Minute - refreshInterval
+	// refreshInterval is the time between two searches for repeats that may bypass the limit.
+	refreshInterval = time.Minute
+	// maxGroups limits the eventGroups that are remembered for an object whose messages keep
+	// changing. The events of further groups are limited only by the spam filter.
+	maxGroups = 16
 )
 
-// repeats limits the rate of repeated events on claims, PersistentVolumes and Leases. Events that
-// say the same are of one kind. The first of each kind goes straight to the Writer's backlog, and
-// repeats that exceed the shared rate are held back. It is safe for concurrent use.
+// repeats limits the rate of repeated events on claims, PersistentVolumes and Leases. The events of
+// an object that say the same form a group. The first event of each group goes straight to the
+// Writer's backlog. A repeat that exceeds the shared rate is held back, and is later released to
+// the backlog. repeats is safe for concurrent use.
 type repeats struct {
-	// enqueue adds an event to the backlog, and reports whether that had room for it.
-	enqueue func(*pending) bool
+	// enqueue adds an event to the backlog, and reports whether there was room for it.
+	enqueue func(*pendingEvent) bool
 	limiter flowcontrol.RateLimiter
 	// turns queues the objects that have held events, so that they take turns at the shared rate.
 	turns workqueue.TypedInterface[objectKey]
 	seed  maphash.Seed
 
 	mu sync.Mutex
-	// objects has the kinds of each object, starting with the one that was written longest ago.
-	objects map[objectKey][]*kind
+	// objects has the groups of each object, starting with the group that was written longest ago.
+	objects map[objectKey][]*eventGroup
 }
 
-// kind is a series of an object's events that say the same.
-type kind struct {
+// eventGroup is a series of an object's events that say the same.
+type eventGroup struct {
 	hash uint64
-	// refreshAt is the time from which an event of this kind bypasses the rate limit.
+	// refreshAt is the time from which an event of this group bypasses the rate limit.
 	refreshAt time.Time
 	// held is the latest repeat that waits for its turn, or nil. It includes the count of earlier ones.
-	held *pending
+	held *pendingEvent
 }
 
-func isHeld(k *kind) bool { return k.held != nil }
+func isHeld(group *eventGroup) bool { return group.held != nil }
 
-// isOutdatedBy reports whether the held event must not be written after a newer one. client-go combines
-// the events of one source and reason, so the old cause would overwrite the new one.
-func (k *kind) isOutdatedBy(newer *corev1.Event) bool {
-	return isHeld(k) && k.held.event.Reason == newer.Reason && k.held.event.Source == newer.Source
+// isOutdatedBy reports whether the held event must not be written after the newer event. client-go
+// combines the events of one source and reason, so the old message would overwrite the new message.
+func (g *eventGroup) isOutdatedBy(newer *corev1.Event) bool {
+	return isHeld(g) && g.held.event.Reason == newer.Reason && g.held.event.Source == newer.Source
 }
 
-func newRepeats(enqueue func(*pending) bool) *repeats {
+func newRepeats(enqueue func(*pendingEvent) bool) *repeats {
 	return &repeats{
 		enqueue: enqueue,
 		limiter: flowcontrol.NewTokenBucketRateLimiter(repeatQPS, repeatBurst),
 		turns:   workqueue.NewTyped[objectKey](),
 		seed:    maphash.MakeSeed(),
-		objects: map[objectKey][]*kind{},
+		objects: map[objectKey][]*eventGroup{},
 	}
 }
 
 // errorReasons are the reasons of the events that quote an error at each attempt.
 var errorReasons = []string{"ProvisioningFailed", "VolumeFailedDelete", "OperationNotRecorded"}
 
-// hashOf returns what the repeats of an event have in common. In an error it ignores words with digits,
-// because many drivers add a request ID or a time. In other events such words matter: they name a
-// PersistentVolume or a deadline.
-func (r *repeats) hashOf(event *corev1.Event) uint64 {
+// groupHash returns a hash that is equal for an event and its repeats. If the event quotes an
+// error, words with digits are ignored, because many drivers add a request ID or a time. In other
+// events, those words matter, because they name a PersistentVolume or a deadline.
+func (r *repeats) groupHash(event *corev1.Event) uint64 {
 	var hash maphash.Hash
 	hash.SetSeed(r.seed)
 	write := func(word string) { _, _ = hash.WriteString(word); _ = hash.WriteByte(0) }
@@ -97,23 +99,24 @@ func (r *repeats) hashOf(event *corev1.Event) uint64 {
 	return hash.Sum64()
 }
 
-// add enqueues the event, or holds it.
+// add enqueues the event, or holds it back if it is a repeat that exceeds the rate.
 func (r *repeats) add(event *corev1.Event) {
-	entry := &pending{event: event}
-	if !isOfRetriedObject(event) {
-		r.enqueue(entry)
+	pending := &pendingEvent{event: event}
+	if !isRateLimited(event) {
+		r.enqueue(pending)
 		return
 	}
 
-	key := keyOf(event)
-	hash := r.hashOf(event)
+	key := objectKeyOf(event)
+	hash := r.groupHash(event)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	kinds := r.objects[key]
-	i := slices.IndexFunc(kinds, func(k *kind) bool { return k.hash == hash })
-	for _, k := range kinds {
-		if k.hash != hash && k.isOutdatedBy(event) {
-			k.held = nil
+
+	groups := r.objects[key]
+	groupIndex := slices.IndexFunc(groups, func(group *eventGroup) bool { return group.hash == hash })
+	for _, group := range groups {
+		if group.hash != hash && group.isOutdatedBy(event) {
+			group.held = nil
 		}
 	}
 
@@ -121,19 +124,20 @@ func (r *repeats) add(event *corev1.Event) {
 	case isSuccess(event.Reason):
 		// Drop the held events, because a failure that was written after the success would mislead.
 		delete(r.objects, key)
-		entry.isFirst = true
-		r.enqueue(entry)
-	case i >= 0:
-		r.addRepeat(key, kinds[i], entry)
+		pending.spamExempt = true
+		r.enqueue(pending)
+	case groupIndex >= 0:
+		r.addRepeat(key, groups[groupIndex], pending)
 	default:
-		entry.isFirst = len(kinds) < maxKinds
-		r.enqueueAs(key, &kind{hash: hash}, entry)
+		pending.spamExempt = len(groups) < maxGroups
+		r.enqueueAndRemember(key, &eventGroup{hash: hash}, pending)
 	}
 }
 
-// isOfRetriedObject reports whether thousands of objects may repeat such an event in an outage. Other
-// events, like the warnings on the sidecar's pod, can name different volumes yet differ only in digits.
-func isOfRetriedObject(event *corev1.Event) bool {
+// isRateLimited reports whether repeats of the event are limited, because thousands of objects may
+// repeat it during an outage. Other events, like the warnings on the sidecar's pod, are not limited.
+// They can be about different volumes and yet differ only in digits, so they would look like repeats.
+func isRateLimited(event *corev1.Event) bool {
 	switch event.InvolvedObject.Kind {
 	case "PersistentVolumeClaim", "PersistentVolume":
 		return true
@@ -144,53 +148,55 @@ func isOfRetriedObject(event *corev1.Event) bool {
 }
 
 // addRepeat enqueues the repeat if the rate allows it, and otherwise holds it. The caller must hold mu.
-func (r *repeats) addRepeat(key objectKey, k *kind, p *pending) {
-	objectWaits := slices.ContainsFunc(r.objects[key], isHeld)
-	if k.held != nil {
-		p.replaced = k.held.replaced + 1
+func (r *repeats) addRepeat(key objectKey, group *eventGroup, pending *pendingEvent) {
+	objectHasHeldEvents := slices.ContainsFunc(r.objects[key], isHeld)
+	if group.held != nil {
+		pending.replaced = group.held.replaced + 1
 	}
-	k.held = p
+	group.held = pending
 
-	if !objectWaits {
+	// If the object already has a held event, this repeat waits for the object's turn too.
+	if !objectHasHeldEvents {
 		if allowed := r.limiter.TryAccept(); allowed {
-			r.release(key, k)
+			r.release(key, group)
 		}
 	}
-	if isHeld(k) {
+	if isHeld(group) {
 		r.turns.Add(key)
 	}
 }
 
 // release enqueues the held event. The caller must hold mu.
-func (r *repeats) release(key objectKey, k *kind) {
-	held := k.held
-	k.held = nil
-	r.objects[key] = slices.DeleteFunc(r.objects[key], func(other *kind) bool { return other == k })
-	r.enqueueAs(key, k, held)
+func (r *repeats) release(key objectKey, group *eventGroup) {
+	held := group.held
+	group.held = nil
+	r.objects[key] = slices.DeleteFunc(r.objects[key], func(other *eventGroup) bool { return other == group })
+	r.enqueueAndRemember(key, group, held)
 }
 
-// enqueueAs enqueues the event, and remembers its kind as the latest of the object. If the backlog is
-// full, the kind isn't remembered, so its next event counts as a first one. The caller must hold mu.
-func (r *repeats) enqueueAs(key objectKey, k *kind, p *pending) {
-	if enqueued := r.enqueue(p); enqueued && len(r.objects[key]) < maxKinds {
+// enqueueAndRemember enqueues the event, and appends its group to the groups of the object. If the
+// backlog is full, the group is not remembered, so its next event does not count as a repeat. The
+// caller must hold mu.
+func (r *repeats) enqueueAndRemember(key objectKey, group *eventGroup, pending *pendingEvent) {
+	if enqueued := r.enqueue(pending); enqueued && len(r.objects[key]) < maxGroups {
 		// The time is random so that the events of an outage aren't all refreshed together.
-		k.refreshAt = time.Now().Add(jitter.Around(minRefresh, minRefresh, maxRefresh))
-		r.objects[key] = append(r.objects[key], k)
+		group.refreshAt = time.Now().Add(jitter.Around(minRefresh, minRefresh, maxRefresh))
+		r.objects[key] = append(r.objects[key], group)
 	}
 }
 
 // run releases held events until ctx ends.
 func (r *repeats) run(ctx context.Context) {
-	var turns sync.WaitGroup
-	defer turns.Wait()
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer r.turns.ShutDown()
-	turns.Go(func() { r.giveTurns(ctx) })
+	running.Go(func() { r.giveTurns(ctx) })
 
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(refreshEvery):
+		case <-time.After(refreshInterval):
 			r.refresh()
 		}
 	}
@@ -199,7 +205,7 @@ func (r *repeats) run(ctx context.Context) {
 // giveTurns releases one event of each object in turn, at the shared rate.
 func (r *repeats) giveTurns(ctx context.Context) {
 	for r.limiter.Wait(ctx) == nil {
-		// An object that has nothing held any more doesn't use up the turn.
+		// Skip the objects that no longer have a held event, so that they don't use up the rate.
 		for released := false; !released; {
 			key, shutDown := r.turns.Get()
 			if shutDown {
@@ -227,21 +233,22 @@ func (r *repeats) releaseOldest(key objectKey) bool {
 	return true
 }
 
-// refresh releases the held events that must not wait any longer. It forgets the other kinds of that
-// age, so that their next event counts as a first one.
+// refresh handles the groups whose refreshAt has passed. If such a group has a held event, refresh
+// releases the event. If not, it forgets the group, so that the next event doesn't count as a repeat.
 func (r *repeats) refresh() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	isDue := func(k *kind) bool { return !now.Before(k.refreshAt) }
+	needsRefresh := func(group *eventGroup) bool { return !now.Before(group.refreshAt) }
 
-	for key, kinds := range r.objects {
-		for _, k := range slices.Clone(kinds) {
-			if isDue(k) && isHeld(k) {
-				r.release(key, k)
+	for key, groups := range r.objects {
+		for _, group := range slices.Clone(groups) {
+			if needsRefresh(group) && isHeld(group) {
+				r.release(key, group)
 			}
 		}
-		r.objects[key] = slices.DeleteFunc(r.objects[key], func(k *kind) bool { return isDue(k) && !isHeld(k) })
+		r.objects[key] = slices.DeleteFunc(r.objects[key],
+			func(group *eventGroup) bool { return needsRefresh(group) && !isHeld(group) })
 		if len(r.objects[key]) == 0 {
 			delete(r.objects, key)
 		}
@@ -252,9 +259,9 @@ func (r *repeats) refresh() {
 func (r *repeats) drop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, kinds := range r.objects {
-		for _, k := range kinds {
-			k.held = nil
+	for _, groups := range r.objects {
+		for _, group := range groups {
+			group.held = nil
 		}
 	}
 }

@@ -210,7 +210,7 @@ func TestEachFailingClaimKeepsAWarningInALongOutage(t *testing.T) {
 func TestEventAfterADroppedOneIsNoRepeat(t *testing.T) {
 	t.Parallel()
 	hasRoom, enqueued := false, 0
-	r := newRepeats(func(*pending) bool { enqueued++; return hasRoom })
+	r := newRepeats(func(*pendingEvent) bool { enqueued++; return hasRoom })
 	r.limiter = flowcontrol.NewFakeNeverRateLimiter()
 	event := &corev1.Event{InvolvedObject: corev1.ObjectReference{Kind: "PersistentVolumeClaim"}}
 
@@ -305,11 +305,11 @@ func TestNewCausePassesTheSpamFilter(t *testing.T) {
 			t.Errorf("%d writes of alternating errors, want none", writes)
 		}
 
-		for n := range 2 * maxKinds {
+		for n := range 2 * maxGroups {
 			s.fail(1, "request x"+strings.Repeat("x", n))
 		}
-		if writes := s.writesDuring(time.Second); writes != maxKinds-2 {
-			t.Errorf("%d writes of errors that always differ, want %d", writes, maxKinds-2)
+		if writes := s.writesDuring(time.Second); writes != maxGroups-2 {
+			t.Errorf("%d writes of errors that always differ, want %d", writes, maxGroups-2)
 		}
 	})
 }

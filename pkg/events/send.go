@@ -26,8 +26,8 @@ const (
 	// spamBurst and spamQPS limit the events of one object, source and type, as in client-go.
 	spamBurst = 25
 	spamQPS   = 1.0 / 300
-	// reasonSucceeded is the reason of a claim's last event. Such events bypass the correlator,
-	// which would keep a kilobyte for each and evict the events that do repeat.
+	// reasonSucceeded is the reason of a claim's last event. These events bypass the correlator,
+	// which would keep a kilobyte for each of them, and evict the events that do repeat.
 	reasonSucceeded = "ProvisioningSucceeded"
 	// reasonProvisioning is the reason of the event with which each attempt begins.
 	reasonProvisioning = "Provisioning"
@@ -49,7 +49,7 @@ func newCorrelator() *record.EventCorrelator {
 			return hashed(aggregate), hashed(local)
 		},
 		MessageFunc: func(event *corev1.Event) string {
-			return fit(record.EventAggregatorByReasonMessageFunc(event))
+			return fitMessage(record.EventAggregatorByReasonMessageFunc(event))
 		},
 		// The correlator's own spam filter allows no exceptions, so these settings turn it off.
 		SpamKeyFunc: func(*corev1.Event) string { return "" },
@@ -75,19 +75,20 @@ func hashed(key string) string {
 }
 
 // write sends the event, unless the spam filter drops it because its object has too many.
-func (s sender) write(ctx context.Context, p *pending) error {
-	if p.event.Reason == reasonSucceeded || isIrreplaceableReport(p.event) {
-		_, err := s.send(ctx, &record.EventCorrelateResult{Event: p.event}, 0)
+func (s sender) write(ctx context.Context, pending *pendingEvent) error {
+	if pending.event.Reason == reasonSucceeded || isIrreplaceableReport(pending.event) {
+		// These events bypass the correlator and the spam filter, and stand for no earlier repeats.
+		_, err := s.send(ctx, &record.EventCorrelateResult{Event: pending.event}, 0)
 		return err
 	}
 
-	if p.correlated == nil {
-		p.correlated = s.correlate(ctx, p)
+	if pending.correlated == nil {
+		pending.correlated = s.correlate(ctx, pending)
 	}
-	if p.correlated.Skip {
+	if pending.correlated.Skip {
 		return nil
 	}
-	written, err := s.send(ctx, p.correlated, p.replaced)
+	written, err := s.send(ctx, pending.correlated, pending.replaced)
 	if err == nil {
 		s.correlator.UpdateState(written)
 	}
@@ -95,12 +96,14 @@ func (s sender) write(ctx context.Context, p *pending) error {
 }
 
 // isIrreplaceableReport reports whether the event must be neither combined nor dropped as spam. A
-// report warns that a volume may be left behind. If a PVC is deleted with its namespace, its report's
-// only event is on a Lease or on the sidecar's pod, where events about other PVCs would replace it.
+// report is a warning that a volume may be left behind. If a PVC is deleted with its namespace, the
+// report exists only as an event on a Lease or on the sidecar's pod. Those objects also get events
+// about other PVCs, which must not replace the report.
 func isIrreplaceableReport(event *corev1.Event) bool {
-	// The pod also gets a copy of the reports on PersistentVolumes, of which there can be thousands.
-	isOfOperationOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
-	if event.InvolvedObject.Kind != "Lease" && !isOfOperationOnPod {
+	// The pod also gets copies of the reports on PersistentVolumes. There can be thousands of
+	// those, so the pod's events count only if they are about provisioning.
+	isProvisioningFailureOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
+	if event.InvolvedObject.Kind != "Lease" && !isProvisioningFailureOnPod {
 		return false
 	}
 	_, isReport := notice.ParseReport(event.Message)
@@ -108,19 +111,19 @@ func isIrreplaceableReport(event *corev1.Event) bool {
 }
 
 // correlate counts the event, combines it with similar ones, and decides whether it is skipped as spam.
-func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelateResult {
-	result, err := s.correlator.EventCorrelate(p.event)
+func (s sender) correlate(ctx context.Context, pending *pendingEvent) *record.EventCorrelateResult {
+	result, err := s.correlator.EventCorrelate(pending.event)
 	if err != nil {
-		klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", p.event.Reason)
+		klog.FromContext(ctx).Error(err, "Cannot correlate event with earlier ones", "reason", pending.event.Reason)
 	}
 
-	// client-go names a combined event itself, without the digits that sort our events (see rankOf).
-	if isCombined := result.Event.Message != p.event.Message; isCombined {
+	// client-go gives a combined event its own name, which lacks our sortPrefixOf. Rename the event.
+	if isCombined := result.Event.Message != pending.event.Message; isCombined {
 		result.Event.Name = eventName(result.Event, result.Event.Name)
 	}
 
-	isOverLimit := s.spam.Filter(p.event)
-	result.Skip = isOverLimit && !p.isFirst
+	isOverLimit := s.spam.Filter(pending.event)
+	result.Skip = isOverLimit && !pending.spamExempt
 	return result
 }
 
@@ -129,7 +132,7 @@ func (s sender) correlate(ctx context.Context, p *pending) *record.EventCorrelat
 func (s sender) send(ctx context.Context, result *record.EventCorrelateResult, replaced int32) (*corev1.Event, error) {
 	event := new(*result.Event)
 	event.Count += replaced
-	if isKnown := result.Event.Count > 1; isKnown {
+	if isRepeat := result.Event.Count > 1; isRepeat {
 		written, err := s.patch(ctx, event,
 			eventChange{LastTimestamp: &event.LastTimestamp, Count: event.Count, Message: event.Message})
 		if !apierrors.IsNotFound(err) {
@@ -155,8 +158,7 @@ func (s sender) patch(ctx context.Context, event *corev1.Event, change eventChan
 }
 
 // incrementCount updates an existing event that the correlator does not know, for example from
-// before a restart. The sidecar isn't granted permission to read events, so it takes the old count
-// from the response to a first patch. If the event expires meanwhile, the error is retriable.
+// before a restart. If the event expires meanwhile, the error is retriable.
 func (s sender) incrementCount(ctx context.Context, event *corev1.Event, by int32) (*corev1.Event, error) {
 	patch := func(change eventChange) (*corev1.Event, error) {
 		written, err := s.patch(ctx, event, change)
@@ -166,6 +168,8 @@ func (s sender) incrementCount(ctx context.Context, event *corev1.Event, by int3
 		}
 		return written, err
 	}
+
+	// The sidecar has no permission to read events, so the old count comes from a first patch.
 	existing, err := patch(eventChange{LastTimestamp: &event.LastTimestamp})
 	if err != nil {
 		return nil, err

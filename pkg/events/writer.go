@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// workers is the number of concurrent writes to the API server. During a burst of claims, the
-	// client for events (see package cluster) lets each worker send only a few per second.
+	// workers is the number of concurrent writes of events to the API server. During a burst of
+	// claims, the client for events (see package cluster) lets each worker send only a few per second.
 	workers = 16
 	// maxTries is the number of failed attempts after which an event is dropped, as in client-go.
 	maxTries = 12
@@ -30,24 +30,25 @@ const (
 	retryMax   = 10 * time.Second
 )
 
-// Writer writes events in the background, those of one object in order. It replaces client-go's
-// broadcaster, in which one event that cannot be written blocks all others. Events are queued while
-// the API server is unavailable, and are dropped after twelve failed attempts (see shouldRetry) or
-// if the queue is full. A Writer is safe for concurrent use.
+// Writer writes events in the background, and keeps the events of each object in order. It replaces
+// client-go's broadcaster, in which one event that cannot be written blocks all others. Events are
+// queued while the API server is unavailable. An event is dropped after twelve failed attempts (see
+// shouldRetry), or if the queue is full. A Writer is safe for concurrent use.
 //
 // As in client-go, repeats are counted, similar events are combined, and too many events on one
-// object are dropped as spam. For the events of claims and PersistentVolumes, and for failures on
-// Leases, two more rules apply: a new kind of event is exempt from the spam filter (see maxKinds),
-// and all repeats share five writes per second.
+// object are dropped as spam. Two more rules apply to the events of claims and PersistentVolumes,
+// and to failures on Leases. An event that says something new is exempt from the spam filter (see
+// maxGroups), and the repeats of all objects share five writes per second.
 type Writer struct {
-	logger  klog.Logger
-	sender  sender
+	logger klog.Logger
+	sender sender
+	// repeats holds back repeated events, and passes the rest to backlog, where they wait for a worker.
 	repeats *repeats
 	backlog backlog
 	// queue gives each object of the backlog to one worker at a time, to keep its events in order.
 	queue workqueue.TypedInterface[objectKey]
-	// responses counts the attempts that the API server has responded to. It also counts those that
-	// panicked, and those that sent no request because the event was dropped as spam.
+	// responses counts the attempts that did not end in an outage. Those are the attempts that the
+	// API server responded to, that panicked, or that sent nothing because the event was spam.
 	responses atomic.Int64
 }
 
@@ -107,14 +108,14 @@ func (w *Writer) Flush(ctx context.Context) error {
 }
 
 // add queues the event, and reports whether there was room for it.
-func (w *Writer) add(p *pending) bool {
-	switch w.backlog.add(p) {
-	case 0:
-		w.loggerOf(p.event).Error(nil, "Event dropped because the queue is full")
+func (w *Writer) add(pending *pendingEvent) bool {
+	switch w.backlog.add(pending) {
+	case 0: // The backlog has no room.
+		w.loggerOf(pending.event).Error(nil, "Event dropped because the queue is full")
 		return false
-	case 1:
-		// The object is queued only for its first event. Adding it again would cut its backoff short.
-		w.queue.Add(keyOf(p.event))
+	case 1: // The object has no other event in the backlog.
+		// Queue the object only now. Adding it for later events would cut its backoff short.
+		w.queue.Add(objectKeyOf(pending.event))
 	}
 	return true
 }
@@ -128,10 +129,11 @@ func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInte
 		if shutDown || ctx.Err() != nil {
 			return
 		}
-		if err := w.takeTurn(ctx, queue, key); !isOutage(err) {
+		if err := w.writeOldest(ctx, queue, key); !isOutage(err) {
 			failures = 0
 			continue
 		}
+
 		select {
 		case <-time.After(backoff.Delay(retryStart, retryMax, failures)):
 			failures++
@@ -140,9 +142,9 @@ func (w *Writer) work(ctx context.Context, queue workqueue.TypedRateLimitingInte
 	}
 }
 
-// takeTurn makes one attempt to write the oldest event of an object, and queues the object again if
+// writeOldest makes one attempt to write the oldest event of an object, and queues the object again if
 // it has events left.
-func (w *Writer) takeTurn(
+func (w *Writer) writeOldest(
 	ctx context.Context, queue workqueue.TypedRateLimitingInterface[objectKey], key objectKey,
 ) error {
 	defer queue.Done(key)
@@ -158,13 +160,15 @@ func (w *Writer) takeTurn(
 		}
 
 		queue.Forget(key)
-		left := w.backlog.removeOldest(key)
-		if left == 0 {
+		remaining := w.backlog.removeOldest(key)
+		if remaining == 0 {
 			return err
 		}
-		// The result of a claim's first attempt is written in the same turn as its start. In a mass
-		// failure, it would otherwise wait for the Provisioning event of every other claim.
-		resultFollows := err == nil && oldest.isFirst && oldest.event.Reason == reasonProvisioning
+
+		// After a claim's first Provisioning event, go on to write the result of that attempt. If
+		// the claim went to the back of the queue during a mass failure, its error would wait for
+		// the Provisioning event of every other claim.
+		resultFollows := err == nil && oldest.spamExempt && oldest.event.Reason == reasonProvisioning
 		if !resultFollows {
 			queue.Add(key)
 			return err
@@ -172,11 +176,9 @@ func (w *Writer) takeTurn(
 	}
 }
 
-// shouldRetry logs a failed attempt, and reports whether to try again. So that an outage of the API
-// server doesn't use up maxTries, the attempt counts only if w.responses has grown since the
-// event's previous one. Events that are dropped as spam make it grow even during an outage.
-func (w *Writer) shouldRetry(p *pending, err error) bool {
-	logger := w.loggerOf(p.event)
+// shouldRetry logs and counts a failed attempt, and reports whether to try again.
+func (w *Writer) shouldRetry(pending *pendingEvent, err error) bool {
+	logger := w.loggerOf(pending.event)
 	if apierr.Refused(err) {
 		if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
 			logger = logger.V(5)
@@ -185,15 +187,17 @@ func (w *Writer) shouldRetry(p *pending, err error) bool {
 		return false
 	}
 
-	if responses := w.responses.Load(); responses > p.responses {
-		p.responses = responses
-		p.tries++
+	// An outage of the API server must not use up maxTries. So an attempt counts only if w.responses
+	// has grown since the event's previous attempt. Dropped spam makes it grow even during an outage.
+	if responses := w.responses.Load(); responses > pending.responses {
+		pending.responses = responses
+		pending.tries++
 	}
-	if p.tries >= maxTries {
-		logger.Error(err, "Event dropped after too many attempts", "tries", p.tries)
+	if pending.tries >= maxTries {
+		logger.Error(err, "Event dropped after too many attempts", "tries", pending.tries)
 		return false
 	}
-	logger.V(2).Info("Cannot write event, retrying", "err", err, "tries", p.tries)
+	logger.V(2).Info("Cannot write event, retrying", "err", err, "tries", pending.tries)
 	return true
 }
 

@@ -364,7 +364,7 @@ func TestLimitsOfTheBacklog(t *testing.T) {
 		b := backlog{objects: map[objectKey]*objectEvents{}}
 		message := strings.Repeat("x", tc.size)
 		for n := range tc.want + 1 {
-			b.add(&pending{event: &corev1.Event{InvolvedObject: corev1.ObjectReference{Name: fmt.Sprint(n % tc.objects)}, Message: message}})
+			b.add(&pendingEvent{event: &corev1.Event{InvolvedObject: corev1.ObjectReference{Name: fmt.Sprint(n % tc.objects)}, Message: message}})
 		}
 		if b.len() != tc.want {
 			t.Errorf("%s: %d events wait, want %d", name, b.len(), tc.want)

@@ -20,18 +20,18 @@ type classGauge struct {
 }
 
 // Describe implements prometheus.Collector.
-func (g *classGauge) Describe(to chan<- *prometheus.Desc) { to <- g.desc }
+func (g *classGauge) Describe(out chan<- *prometheus.Desc) { out <- g.desc }
 
 // Collect implements prometheus.Collector.
-func (g *classGauge) Collect(to chan<- prometheus.Metric) {
+func (g *classGauge) Collect(out chan<- prometheus.Metric) {
 	counts := map[string]float64{"": 0}
 	for _, class := range g.classes() {
-		if _, known := counts[class]; !known && !g.exists(class) {
+		if _, isCounted := counts[class]; !isCounted && !g.exists(class) {
 			class = ""
 		}
 		counts[class]++
 	}
 	for class, count := range counts {
-		to <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, count, class)
+		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, count, class)
 	}
 }

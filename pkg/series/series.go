@@ -48,30 +48,34 @@ type Config struct {
 	ByClass []Metric
 }
 
-// Bounds limits the label values of some metrics. Users may set any class name and kind of source,
-// even in invalid UTF-8, on which the metrics library panics, so values are made valid and shortened.
-// A pair with an unknown class or kind has its own series only while an object uses it, and up to
-// maxUnknown such pairs do. The rest are counted as "(other)". Bounds is safe for concurrent use.
+// Bounds limits the label values of some metrics. Users may set any class name and kind of source.
+// Bounds shortens these values and makes them valid UTF-8, because the metrics library panics on
+// invalid UTF-8. It is safe for concurrent use.
+//
+// A pair of labels is unknown if its class doesn't exist, or its source is neither a snapshot nor a
+// claim. An unknown pair has its own series only while an object uses it. At most maxUnknown pairs
+// get such a series, and the rest are counted as "(other)".
 type Bounds struct {
 	cfg Config
 
 	mu sync.Mutex
-	// unknown has the UIDs of the objects that use each such pair.
+	// unknown has the unknown pairs that have a series, with the UIDs of the objects that use them.
 	unknown map[Labels]map[types.UID]struct{}
 }
 
 // New returns the Bounds of the metrics in cfg.
 func New(cfg Config) *Bounds { return &Bounds{cfg: cfg, unknown: map[Labels]map[types.UID]struct{}{}} }
 
-// Count calls inc with the label values under which to count the object with this UID. They are
-// those of pair, or "(other)" if that pair can't have its own series.
+// Count calls inc with the label values under which to count the object with this UID. Those are
+// the values in pair, or "(other)" if the pair can't have its own series.
 func (b *Bounds) Count(uid types.UID, pair Labels, inc func(Labels)) {
 	pair = Labels{text.Cut(pair.Class, maxValueBytes), text.Cut(pair.Source, maxValueBytes)}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	knownKind := pair.Source == "" || pair.Source == wellknown.KindSnapshot || pair.Source == wellknown.KindClaim
-	known := knownKind && (pair.Class == "" || b.cfg.ClassExists(pair.Class))
-	if !known && !b.keep(uid, pair) {
+
+	isKnownKind := pair.Source == "" || pair.Source == wellknown.KindSnapshot || pair.Source == wellknown.KindClaim
+	isKnownPair := isKnownKind && (pair.Class == "" || b.cfg.ClassExists(pair.Class))
+	if !isKnownPair && !b.reserveSeries(uid, pair) {
 		pair.Class = other
 		if pair.Source != "" {
 			pair.Source = other
@@ -116,14 +120,15 @@ func (b *Bounds) QueueTime(registerer prometheus.Registerer, queue string) (func
 	}, nil
 }
 
-// keep reports whether the pair gets its own series, and notes that the object uses it. An object that
-// no longer exists isn't noted, because Forget won't be called for it again. The caller must hold mu.
-func (b *Bounds) keep(uid types.UID, pair Labels) bool {
-	objects, stored := b.unknown[pair]
+// reserveSeries reports whether the unknown pair gets its own series, and notes that the object
+// uses the series. The caller must hold mu.
+func (b *Bounds) reserveSeries(uid types.UID, pair Labels) bool {
+	objects, hasSeries := b.unknown[pair]
 	if !b.cfg.ObjectExists(uid) {
-		return stored
+		// Don't note a deleted object, because Forget won't be called for it again.
+		return hasSeries
 	}
-	if !stored {
+	if !hasSeries {
 		if len(b.unknown) >= maxUnknown {
 			return false
 		}
@@ -139,6 +144,7 @@ func (b *Bounds) Forget(uid types.UID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for pair, objects := range b.unknown {
+		// Remove the object, and keep the series if other objects still use it.
 		if delete(objects, uid); len(objects) > 0 {
 			continue
 		}

@@ -17,7 +17,8 @@ const ellipsis = "..."
 // result that differs from s shares no memory with it.
 func Cut(s string, limit int) string {
 	if len(s) <= limit {
-		if s = valid(s); len(s) <= limit {
+		// Replacing invalid bytes can make s longer, so check its length again.
+		if s = toValidUTF8(s); len(s) <= limit {
 			return s
 		}
 	}
@@ -25,14 +26,14 @@ func Cut(s string, limit int) string {
 		return ""
 	}
 
-	front := (limit - len(ellipsis)) / 2
-	back := limit - len(ellipsis) - front
+	headBytes := (limit - len(ellipsis)) / 2
+	tailBytes := limit - len(ellipsis) - headBytes
 	// Each end is cut twice: before it is made valid, because s may be very long, and afterwards,
 	// because replacing invalid bytes can make it longer.
-	return head(valid(head(s, front)), front) + ellipsis + tail(valid(tail(s, back)), back)
+	return head(toValidUTF8(head(s, headBytes)), headBytes) + ellipsis + tail(toValidUTF8(tail(s, tailBytes)), tailBytes)
 }
 
-func valid(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }
+func toValidUTF8(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }
 
 // head returns the whole runes within the first n bytes of s.
 func head(s string, n int) string {
