@@ -57,8 +57,8 @@ func hasRebindValue(annotations map[string]string, value string) bool {
 
 func optsOut(annotations map[string]string) bool { return hasRebindValue(annotations, Never) }
 
-// Excluded reports whether pv has opted out of rebinding. Either a user has annotated it, or the
-// sidecar has copied a claim's opt-out to it, and that copy is not stale.
+// Excluded reports whether pv has opted out of rebinding. A user can annotate pv directly, and the
+// sidecar copies a claim's opt-out to it. A copy no longer counts once it is stale.
 func Excluded(pv *corev1.PersistentVolume) bool {
 	return optsOut(pv.Annotations) && !hasStaleOptOut(pv)
 }
@@ -75,9 +75,9 @@ func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
 	return Enabled(class) && !Excluded(pv) && !DeletionBegun(pv)
 }
 
-// DeletionBegun reports whether pv is marked to show that DeleteVolume may have been called; see
-// MarkPatch. A mark for another UID doesn't count, because an administrator has given the volume to
-// another claim since.
+// DeletionBegun reports whether pv has the annotation that is written just before DeleteVolume is
+// called; see MarkPatch. The annotation holds the UID from claimRef. If the UIDs differ, it doesn't
+// count, because an administrator has given the volume to another claim since.
 func DeletionBegun(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.UID != "" && pv.Annotations[wellknown.AnnDeletionBegun] == string(ref.UID)

@@ -14,8 +14,8 @@ import (
 // labelVeleroRestore marks a claim that Velero has restored from a backup.
 const labelVeleroRestore = "velero.io/restore-name"
 
-// These annotations show that a tool or the driver fills the volume of a claim without a data source.
-// That would overwrite the data if the claim got the volume of an earlier claim with its name.
+// These annotations show that a tool or the driver fills a claim's volume, although the claim has no
+// data source. If such a claim got the volume of an earlier claim, the data would be overwritten.
 var (
 	// Trident's annotations name a source, so they don't count if a chart leaves them empty.
 	tridentAnnotations = []string{
@@ -55,11 +55,12 @@ func IsBound(claim *corev1.PersistentVolumeClaim) bool {
 
 func namesVolume(claim *corev1.PersistentVolumeClaim) bool { return claim.Spec.VolumeName != "" }
 
-// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an Available
-// volume. If it finds none, it hands the claim over by annotating it with the provisioner.
+// AwaitsHandover reports whether kube-controller-manager may be about to give the claim an
+// Available volume. If it finds none, it hands the claim over to the sidecar, by writing the name
+// of the provisioner into an annotation. Settings.Ours is true from then on.
 //
-// A claim with WaitForFirstConsumer does not await that. Its handover needs a selected node, and
-// the scheduler may find none, because the earlier volume may have used up the capacity.
+// A claim with WaitForFirstConsumer does not await the handover, which needs a selected node. The
+// scheduler may find no node, because the earlier volume may have used up the capacity.
 func AwaitsHandover(s provisioning.Settings, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	return !provisioning.WaitsForConsumer(class) && !namesVolume(claim) && !s.Ours(claim)
 }
@@ -73,24 +74,24 @@ func RestoredByVelero(claim *corev1.PersistentVolumeClaim) bool {
 // isFilledElsewhere reports whether the claim's volume is filled from a data source, a backup or an
 // import, which would overwrite the data of an earlier volume.
 func isFilledElsewhere(claim *corev1.PersistentVolumeClaim) bool {
-	// A claim that is recreated from a saved manifest still has its data source. It also names its
-	// volume, and so cannot get another one.
+	// A claim that is recreated from a saved manifest still has its data source. But it also names
+	// its volume, so no new volume is created and filled for it.
 	if namesVolume(claim) {
 		return false
 	}
 
-	has := func(key string) bool { return metav1.HasAnnotation(claim.ObjectMeta, key) }
+	hasKey := func(key string) bool { return metav1.HasAnnotation(claim.ObjectMeta, key) }
 	hasValue := func(key string) bool { return claim.Annotations[key] != "" }
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil || RestoredByVelero(claim) ||
-		slices.ContainsFunc(tridentAnnotations, hasValue) || slices.ContainsFunc(kubeVirtAnnotations, has)
+		slices.ContainsFunc(tridentAnnotations, hasValue) || slices.ContainsFunc(kubeVirtAnnotations, hasKey)
 }
 
 // needsOwnVolume reports whether the claim selects its volume by labels, or lives only as long as a pod.
 func needsOwnVolume(claim *corev1.PersistentVolumeClaim) bool {
 	// A restore tool may add a selector for the volume that it fills. That selector doesn't count,
 	// because the user must still be warned about the earlier volume.
-	selects := claim.Spec.Selector != nil && !namesVolume(claim) && !isFilledElsewhere(claim)
-	return isEphemeral(claim) || selects
+	selectsByLabels := claim.Spec.Selector != nil && !namesVolume(claim) && !isFilledElsewhere(claim)
+	return isEphemeral(claim) || selectsByLabels
 }
 
 func isEphemeral(claim *corev1.PersistentVolumeClaim) bool {

@@ -18,8 +18,8 @@ import (
 // claim with the same name. They are read-only.
 type Facts struct {
 	Settings provisioning.Settings
-	// Claim must have been read after Volumes. Otherwise a volume could belong to a later claim
-	// with the same name.
+	// Claim must have been read after Volumes. In the other order, a volume could belong to a later
+	// claim with the same name.
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the StorageClass that the claim names, or nil if that does not exist.
 	Class *storagev1.StorageClass
@@ -40,24 +40,26 @@ type Circumstances struct {
 // Volume is a PersistentVolume with its delete delay, the time for which it is kept after its release.
 type Volume struct {
 	PV *corev1.PersistentVolume
-	// Delay is the running delay or, until the volume is released, the one that it will have.
+	// Delay is the running delay. If the volume is not released yet, it is the delay that will apply.
 	Delay provisioning.DeletionDelay
 }
 
 // VolumeOf returns the Volume of pv. class may be nil. If pv does not record when it was released,
 // its delay counts from now.
-func VolumeOf(s provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, now time.Time) Volume {
+func VolumeOf(
+	settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, now time.Time,
+) Volume {
 	// Only a volume that is to be deleted has a delay, so compute it as if pv were such a volume.
-	return Volume{PV: pv, Delay: s.DeletionDelay(delay.AsReleased(pv), class, now)}
+	return Volume{PV: pv, Delay: settings.DeletionDelay(delay.AsReleased(pv), class, now)}
 }
 
 func (v Volume) isRetained() bool {
 	return v.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 }
 
-// phaseChanged returns when the volume last changed its phase, or when it was created if Kubernetes
-// has not recorded that.
-func (v Volume) phaseChanged() time.Time {
+// phaseChangedAt returns when the volume last changed its phase. If Kubernetes has not recorded
+// that, it returns when the volume was created.
+func (v Volume) phaseChangedAt() time.Time {
 	return cmp.Or(v.PV.Status.LastPhaseTransitionTime, &v.PV.CreationTimestamp).Time
 }
 
@@ -97,9 +99,9 @@ type Decision struct {
 	NeedsNamespace bool
 }
 
-// Applies reports whether this driver serves the class, which may be nil, and the class asks for rebinding.
-func Applies(s provisioning.Settings, class *storagev1.StorageClass) bool {
-	return Enabled(class) && s.Serves(class.Provisioner)
+// Applies reports whether this driver serves the class (which may be nil), and the class rebinds.
+func Applies(settings provisioning.Settings, class *storagev1.StorageClass) bool {
+	return Enabled(class) && settings.Serves(class.Provisioner)
 }
 
 // Decide returns whether the claim gets an earlier volume, gets a new one, or has to wait.
@@ -111,58 +113,60 @@ func Decide(facts Facts) Decision {
 
 	volumes := facts.namesakes()
 	if namesVolume(facts.Claim) {
-		return facts.decideNamed(volumes)
+		return facts.decideForVolumeName(volumes)
 	}
 	if err := CheckClass(facts.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
 	}
-	if i := slices.IndexFunc(volumes, facts.isPromised); i >= 0 {
+	if i := slices.IndexFunc(volumes, facts.isReservedForClaim); i >= 0 {
 		return facts.awaitBinding(volumes[i])
 	}
 	return facts.decideAmong(volumes)
 }
 
-// decideNamed decides about a claim that sets spec.volumeName. That settles which volume is meant,
-// but does not entitle the claim to it.
-func (f Facts) decideNamed(volumes []Volume) Decision {
+// decideForVolumeName decides about a claim that sets spec.volumeName. The name settles which
+// volume the claim wants, but the claim must still pass the usual checks to get that volume.
+func (f Facts) decideForVolumeName(volumes []Volume) Decision {
 	i := slices.IndexFunc(volumes, func(v Volume) bool { return v.PV.Name == f.Claim.Spec.VolumeName })
 	if i < 0 {
 		return Decision{}
 	}
 
-	// Kubernetes binds the volume by itself if claimRef has the claim's UID. It also does if
-	// claimRef has no UID, unless the claim is Lost.
+	// Kubernetes binds the volume by itself if claimRef has the claim's UID, or if claimRef has no UID
+	// and the claim is not Lost. A volume that was undeleted from this claim must not be bound to it.
 	uid := volumes[i].PV.Spec.ClaimRef.UID
-	if needsNoHelp := uid == f.Claim.UID || uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; needsNoHelp ||
-		f.wasRescued(volumes[i]) {
+	if kubernetesBinds := uid == f.Claim.UID ||
+		uid == "" && f.Claim.Status.Phase != corev1.ClaimLost; kubernetesBinds || f.wasUndeletedFromClaim(volumes[i]) {
 		return Decision{}
 	}
 
 	if err := CheckClass(f.Class); err != nil {
 		return Decision{Action: AwaitUser, Cause: err}
 	}
+	// Velero could overwrite the data. A volume that is being deleted is refused below instead.
 	if pv := volumes[i].PV; RestoredByVelero(f.Claim) && !DeletionBegun(pv) && pv.DeletionTimestamp == nil {
 		return Decision{Action: AwaitUser, Cause: errRestored(f.Claim, volumes[i])}
 	}
 
 	decision := f.decideAmong(volumes[i : i+1])
 	if decision.Action == Provision {
-		return Decision{Action: AwaitUser, Cause: errNamedInVain(f.Claim, decision.PassedOver[0])}
+		// The claim may not get the volume that it names, and it cannot get a new volume either.
+		return Decision{Action: AwaitUser, Cause: errNamedVolumeRefused(f.Claim, decision.PassedOver[0])}
 	}
 	return decision
 }
 
-// wasRescued reports whether the undelete command has taken the volume from this very claim, to
-// reserve it for the next claim with that name. In a namespace that is being deleted, such a claim
-// becomes Lost before it is terminating. Binding the two again would end the reservation.
-func (f Facts) wasRescued(v Volume) bool {
+// wasUndeletedFromClaim reports whether the undelete command has taken the volume from this claim,
+// and reserved it for the next claim with the same name. In a namespace that is being deleted, this
+// claim then becomes Lost before it is terminating. Binding it again would end the reservation.
+func (f Facts) wasUndeletedFromClaim(v Volume) bool {
 	claimCameFirst := v.PV.Status.Phase == corev1.VolumeBound ||
-		f.Claim.CreationTimestamp.Time.Before(v.phaseChanged())
+		f.Claim.CreationTimestamp.Time.Before(v.phaseChangedAt())
 	return v.IsReserved() && v.isRetained() && claimCameFirst
 }
 
-// decideAmong separates the volumes that the claim may get from those that are passed over, and
-// then chooses among the former.
+// decideAmong divides the volumes into candidates, which the claim may get, and volumes that are
+// passed over. It then chooses among the candidates.
 func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
 	var candidates []Volume
 	for _, v := range volumes {
@@ -172,6 +176,7 @@ func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
 		} else {
 			decision.PassedOver = append(decision.PassedOver, PassedOver{Volume: v, Reason: reason})
 		}
+
 		// The age of the namespace matters if the claim may get the volume, or if its opt-out would
 		// be copied to the volume.
 		affected := reason == candidate || reason == ClaimOptsOut
@@ -184,11 +189,11 @@ func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
 	return decision
 }
 
-// MayGet reports whether Decide may give the volume to the claim, either now or once the obstacles
-// that the claim waits for are gone. facts.Volumes is not used, and facts.Claim may be nil.
+// MayGet reports whether Decide may give the volume to the claim, either now or after a wait. The
+// deleter must keep such a volume. facts.Volumes is not used, and facts.Claim may be nil.
 func MayGet(facts Facts, v Volume) bool {
-	// A chart deletes and recreates the class together with the claim, so a missing class may be
-	// about to return and ask for rebinding.
+	// A Helm chart can delete and recreate the class together with the claim. So if the claim names
+	// a class that is missing, that class may be about to return and ask for rebinding.
 	classAllows := facts.Class == nil && facts.Claim != nil && volume.ClassName(facts.Claim) != "" ||
 		Applies(facts.Settings, facts.Class)
 	return classAllows && IsPending(facts.Claim) && !facts.HasOperation &&
@@ -197,7 +202,7 @@ func MayGet(facts Facts, v Volume) bool {
 
 func (f Facts) lacksNamespace() bool { return ChecksNamespace(f.Class) && f.NamespaceCreated.IsZero() }
 
-// namesakes returns the volumes for which isNamesake is true, sorted by name.
+// namesakes returns the volumes of claims with this claim's name (see isNamesake), sorted by name.
 func (f Facts) namesakes() []Volume {
 	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v Volume) bool { return !f.isNamesake(v.PV) })
 	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
@@ -212,17 +217,19 @@ func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 		f.Settings.OursPV(pv) && storagehelpers.GetPersistentVolumeClass(pv) == volume.ClassName(f.Claim)
 }
 
-// isPromised reports whether v is reserved so that kube-controller-manager tries to bind it to the
-// claim, whatever this package decides. Either claimRef has the claim's UID, or an administrator
-// has removed the UID and the volume fits.
-func (f Facts) isPromised(v Volume) bool {
+// isReservedForClaim reports whether kube-controller-manager tries to bind v to the claim, whatever
+// this package decides. That happens if claimRef has the claim's UID. It also happens if an
+// administrator has removed the UID, and the volume fits the claim.
+func (f Facts) isReservedForClaim(v Volume) bool {
 	uid := v.PV.Spec.ClaimRef.UID
-	return v.PV.DeletionTimestamp == nil && (uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
+	return v.PV.DeletionTimestamp == nil &&
+		(uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
 }
 
 // awaitBinding decides about a claim for which v is already reserved.
 func (f Facts) awaitBinding(v Volume) Decision {
-	// Kubernetes won't bind a volume that does not fit, but the user can give it up by opting out.
+	// Kubernetes won't bind a volume that does not fit. The claim waits, unless the user gives the
+	// volume up by opting the claim or the volume out of rebinding.
 	if difference := Misfit(f.Claim, v.PV); difference != "" {
 		if optsOut(f.Claim.Annotations) || Excluded(v.PV) {
 			return Decision{}
@@ -239,16 +246,17 @@ func Reserved(pv *corev1.PersistentVolume) Decision {
 
 // choose decides about a claim that has at least one candidate, an earlier volume that it may get.
 func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
-	// With a misspelled "false", the claim would get the data that its user wants to be rid of.
+	// An unknown value may be a misspelled "false". The claim must not get data that its user rejects.
 	if err := checkValue("the PVC", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
 
 	// Put the latest release first, because a message names only the first few volumes.
 	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) })
+
 	// A candidate that is older than the namespace was probably restored manually, and has the
 	// latest data. Only an administrator knows whose data that is.
-	if older := slices.DeleteFunc(slices.Clone(candidates), f.isOfThisTenant); len(older) > 0 {
+	if older := slices.DeleteFunc(slices.Clone(candidates), f.passesNamespaceCheck); len(older) > 0 {
 		return AwaitUser, nil, errNeedsAdministrator(f.Claim, older[0], mayBeLatest(candidates))
 	}
 
@@ -258,7 +266,7 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 		}
 	}
 	if len(candidates) > 1 {
-		return AwaitUser, nil, errSeveral(f.Claim, candidates)
+		return AwaitUser, nil, errSeveralCandidates(f.Claim, candidates)
 	}
 
 	v := candidates[0]
@@ -271,8 +279,8 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 	return Bind, v.PV, nil
 }
 
-// awaitsRelease reports whether the phase of pv does not show yet that the claim in its claimRef is gone.
+// awaitsRelease reports whether pv still refers to a claim by UID, and is neither Released nor Failed.
 func awaitsRelease(pv *corev1.PersistentVolume) bool {
-	settled := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
-	return !settled && pv.Spec.ClaimRef.UID != ""
+	isReleasedOrFailed := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+	return !isReleasedOrFailed && pv.Spec.ClaimRef.UID != ""
 }

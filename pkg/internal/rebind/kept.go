@@ -29,18 +29,18 @@ func KeepsVolumes(s provisioning.Settings, class *storagev1.StorageClass) bool {
 	return hasDelay || Enabled(class)
 }
 
-// Kept is for a class that has a delete delay but does not rebind. It returns the volumes of
-// earlier claims with this name that still have their data when the claim is bound to the
-// PersistentVolume boundTo. The first is a reserved volume if there is one, and otherwise the one
-// that was released last. Temporary and ephemeral claims get no result.
+// Kept returns the volumes of earlier claims with this name that still have their data, now that the
+// claim is bound to the PersistentVolume boundTo. It is for a class that has a delete delay but does
+// not rebind. A reserved volume comes first if there is one. If not, the latest release comes first.
 func Kept(facts Facts, boundTo string, now time.Time) []Volume {
+	// Temporary and ephemeral claims are not told about earlier volumes.
 	if _, isTemporary := delay.ForNewVolume(facts.Claim, facts.Class)[wellknown.AnnTemporary]; isTemporary ||
 		isEphemeral(facts.Claim) {
 		return nil
 	}
 
 	kept := slices.DeleteFunc(facts.namesakes(), func(v Volume) bool {
-		return v.PV.Name == boundTo || facts.isUnused(v.PV) || !v.isKept(now)
+		return v.PV.Name == boundTo || facts.hasNoEarlierData(v.PV) || !v.isKept(now)
 	})
 	slices.SortStableFunc(kept, func(a, b Volume) int { return compareRelease(b, a) })
 	if i := slices.IndexFunc(kept, Volume.IsReserved); i > 0 {
@@ -54,15 +54,16 @@ func (v Volume) isKept(now time.Time) bool {
 	if v.PV.DeletionTimestamp != nil || DeletionBegun(v.PV) {
 		return false
 	}
-	delayIsAhead := awaitsRelease(v.PV) && v.Delay.Duration > 0
-	return !v.expires() || delayIsAhead || v.Delay.Holds(now)
+	delayHasNotBegun := awaitsRelease(v.PV) && v.Delay.Duration > 0
+	return !v.expires() || delayHasNotBegun || v.Delay.Holds(now)
 }
 
 // IsReserved reports whether claimRef has no UID, so that the volume waits for any claim of that name.
 func (v Volume) IsReserved() bool { return v.PV.Spec.ClaimRef.UID == "" }
 
-// KeptAdvice says how long the first result of Kept stays, and how to get its data. It doesn't call
-// that data the latest, because after an undelete, it is what the application wrote in the meantime.
+// KeptAdvice says how long the first volume from Kept stays, and how to get its data. The message
+// doesn't call that data the latest. After an undelete, the kept volume has only what the
+// application wrote between the deletion and the undelete.
 func KeptAdvice(kept []Volume) string {
 	advice := kept[0].lifetime()
 	if len(kept) > 1 {

@@ -14,9 +14,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// maxNamed is how many earlier volumes a message lists at most, so that the advice after the list
-// still fits into a Kubernetes event.
-const maxNamed = 4
+// maxListedVolumes is how many earlier volumes a message lists at most, so that the advice after
+// the list still fits into a Kubernetes event.
+const maxListedVolumes = 4
 
 // FreshVolumeAdvice says how a recreated claim can get a new volume instead of its earlier one. The
 // warning comes before the command, because a long event is truncated at its end.
@@ -24,12 +24,12 @@ func FreshVolumeAdvice(claim *corev1.PersistentVolumeClaim) string {
 	if namesVolume(claim) {
 		return noOtherVolume + ". Unless the volume has Retain, deleting the PVC can erase the data"
 	}
-	return givenUpIsErased + ". " + optOutAdvice(claim)
+	return erasureNote + ". " + optOutAdvice(claim)
 }
 
 const (
-	givenUpIsErased = "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately"
-	noOtherVolume   = "The PVC names this volume, and cannot get another one"
+	erasureNote   = "Unless it has Retain, a volume that the PVC gives up is erased when its delay ends, possibly immediately"
+	noOtherVolume = "The PVC names this volume, and cannot get another one"
 )
 
 func optOutAdvice(claim *corev1.PersistentVolumeClaim) string {
@@ -53,6 +53,7 @@ func (v Volume) deadline() string {
 	case v.Delay.Err != nil:
 		return "when its value is corrected, or later"
 	case v.PV.Status.Phase != corev1.VolumeReleased, v.Delay.FromSeen, v.Delay.Until.IsZero():
+		// The delay has not begun, or the time of the release is not known for certain.
 		return delay.Format(v.Delay.Duration) + " after its release"
 	}
 	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
@@ -68,8 +69,8 @@ func (v Volume) lifetime() string {
 	return "It is kept without a deadline"
 }
 
-// heldByClaim is like lifetime, but for a volume that a waiting claim keeps beyond its deadline.
-func (v Volume) heldByClaim() string {
+// lifetimeWhileHeld is like lifetime, for a volume that a waiting claim keeps beyond its deadline.
+func (v Volume) lifetimeWhileHeld() string {
 	if v.expires() {
 		return v.lifetime() +
 			". After that, deleting this PVC erases the data, unless an administrator first runs: " + v.retainCommand()
@@ -78,8 +79,8 @@ func (v Volume) heldByClaim() string {
 }
 
 // excludeAdvice completes a sentence such as "To give up the older one, " with the command that
-// excludes a volume from rebinding. The command is safe only while the PVC waits. Its annotation
-// outlasts the wait, so it would also exclude a volume that the PVC has got in the meantime.
+// excludes a volume from rebinding. The command is safe only while the PVC waits. If the PVC has
+// already got the volume, the command keeps the next PVC of that name from getting the volume back.
 func excludeAdvice(pvName string) string {
 	return "an administrator can run this only while the PVC waits, or a reinstall gets the wrong volume: " +
 		hint.Command(remedy.ExcludeVolume(pvName))
@@ -106,31 +107,33 @@ func errNotHandedOver(pv *corev1.PersistentVolume) error {
 }
 
 func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
-	fresh := optOutAdvice(claim)
-	// If the PVC names its volume, the warning in heldByClaim is enough.
+	alternative := optOutAdvice(claim)
+	// Warn that a volume which is given up gets erased. A PVC that names its volume cannot give it
+	// up, so the warning in lifetimeWhileHeld is enough.
 	if v.expires() && !namesVolume(claim) {
-		fresh = FreshVolumeAdvice(claim)
+		alternative = FreshVolumeAdvice(claim)
 	}
 	return fmt.Errorf(
 		"the earlier volume does not fit: %s. That is PersistentVolume %s. %s. To get its data, recreate the PVC so that it fits. %s",
-		difference, v.PV.Name, v.heldByClaim(), fresh)
+		difference, v.PV.Name, v.lifetimeWhileHeld(), alternative)
 }
 
 func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 	return fmt.Errorf(
 		"the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
 			"Only if no files are going to be restored into the PVC, end the wait with: %s",
-		v.PV.Name, v.heldByClaim(), hint.Command(remedy.RemoveRestoreLabel(claim, labelVeleroRestore)))
+		v.PV.Name, v.lifetimeWhileHeld(), hint.Command(remedy.RemoveRestoreLabel(claim, labelVeleroRestore)))
 }
 
 // errNeedsAdministrator is for a volume v that is older than the claim's namespace, and so may
 // belong to another tenant. latest are the volumes that may have the latest data.
 func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
 	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
-		// Long names leave an event no room for the last command, so those that recover data come first.
+		// With long names, the last command doesn't fit into an event, so the commands that recover
+		// data come first.
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. "+
 			"To give up the older one, %s. If that is yours, an administrator can bind it: %s. %s",
-			others[len(others)-1].PV.Name, givenUpIsErased, excludeAdvice(v.PV.Name),
+			others[len(others)-1].PV.Name, erasureNote, excludeAdvice(v.PV.Name),
 			hint.Command(remedy.Bind(v.PV, claim)), optOutAdvice(claim))
 	}
 	return fmt.Errorf("PersistentVolume %s predates the namespace, but probably has the latest data, "+
@@ -141,36 +144,36 @@ func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
 	return "If the data is yours, an administrator can run: " + hint.Command(remedy.Bind(v.PV, claim))
 }
 
-// errNamedInVain is for a claim whose spec.volumeName names an earlier volume that it may not get.
-func errNamedInVain(claim *corev1.PersistentVolumeClaim, passedOver PassedOver) error {
-	deadEnd := noOtherVolume
+// errNamedVolumeRefused is for a claim whose spec.volumeName names a volume that it may not get.
+func errNamedVolumeRefused(claim *corev1.PersistentVolumeClaim, passedOver PassedOver) error {
+	consequence := noOtherVolume
 	if passedOver.expires() {
 		// The user is likely to recreate the PVC, but that PVC is all that keeps the volume.
-		deadEnd += ". Deleting the PVC can erase the data"
+		consequence += ". Deleting the PVC can erase the data"
 	}
 
 	if DeletionBegun(passedOver.PV) || passedOver.PV.DeletionTimestamp != nil {
 		// The data may be gone, so the message does not suggest binding the volume.
 		passedOver.Reason = BeingDeleted
-		return fmt.Errorf("%s. %s", passedOver, deadEnd)
+		return fmt.Errorf("%s. %s", passedOver, consequence)
 	}
-	return fmt.Errorf("%s. %s. %s", passedOver, deadEnd, bindAdvice(claim, passedOver.Volume))
+	return fmt.Errorf("%s. %s. %s", passedOver, consequence, bindAdvice(claim, passedOver.Volume))
 }
 
-func errSeveral(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {
-	var named []string
-	for _, v := range candidates[:min(len(candidates), maxNamed)] {
-		named = append(named, fmt.Sprintf("%s (created %s)",
+func errSeveralCandidates(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {
+	var listed []string
+	for _, v := range candidates[:min(len(candidates), maxListedVolumes)] {
+		listed = append(listed, fmt.Sprintf("%s (created %s)",
 			v.PV.Name, v.PV.CreationTimestamp.UTC().Format(time.RFC3339)))
 	}
-	if more := len(candidates) - len(named); more > 0 {
-		named = append(named, fmt.Sprintf("and %d more", more))
+	if more := len(candidates) - len(listed); more > 0 {
+		listed = append(listed, fmt.Sprintf("and %d more", more))
 	}
 
 	return fmt.Errorf("several earlier volumes are left, so choose one. Most recently released first: %s. "+
 		"Without Retain, any other is erased when its delay ends, possibly immediately. "+
 		"For each VOLUME that you don't want, %s. %s",
-		strings.Join(named, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
+		strings.Join(listed, ", "), excludeAdvice("VOLUME"), optOutAdvice(claim))
 }
 
 // String says why the claim does not get the volume.
@@ -179,18 +182,18 @@ func (p PassedOver) String() string {
 		p.PV.Name, reasonTexts[p.Reason])
 }
 
-// Warning is like String, but adds how long the data is kept and how to get it. It doesn't call that
-// data the latest, because after a manual restore, the volume that is passed over is the empty one.
+// Warning is like String, but adds how long the data is kept and how to get it. The message doesn't
+// call that data the latest, because after a manual restore, the volume that is passed over is empty.
 func (p PassedOver) Warning() string {
 	if p.Reason == BeingDeleted {
 		return p.String()
 	}
-	kept := p.lifetime()
+	lifetime := p.lifetime()
 	if p.expires() {
-		kept += ". To keep it longer, an administrator can run: " + p.retainCommand()
+		lifetime += ". To keep it longer, an administrator can run: " + p.retainCommand()
 	}
 	return fmt.Sprintf("%s. %s. If its data is yours and you need it, an administrator can run: %s",
-		p, kept, hint.Plugin("explain pv/%s", p.PV.Name))
+		p, lifetime, hint.Plugin("explain pv/%s", p.PV.Name))
 }
 
 var reasonTexts = map[Reason]string{

@@ -37,8 +37,8 @@ func messagesWithCommands(nameLength, pvNameLength int) map[string]string {
 		"a newer namespace":           decideAbout(newer, pv).Cause.Error(),
 		withThreeCommands:             errNeedsAdministrator(f.Claim, v, []Volume{{PV: pv.DeepCopy()}}).Error(),
 		"a restored PVC":              errRestored(f.Claim, v).Error(),
-		"a named volume":              errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
-		"a named, unprotected volume": errNamedInVain(f.Claim, PassedOver{Volume: v, Reason: Unprotected}).Error(),
+		"a named volume":              errNamedVolumeRefused(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
+		"a named, unprotected volume": errNamedVolumeRefused(f.Claim, PassedOver{Volume: v, Reason: Unprotected}).Error(),
 		"a named volume that predates the namespace": errNeedsAdministrator(named, v, nil).Error(),
 		"a late PVC": PassedOver{Volume: v, Reason: TooLate}.Warning(),
 	}
@@ -93,14 +93,14 @@ func TestPVCThatNamesItsVolumeIsWarnedOfDeletingIt(t *testing.T) {
 	f.Claim.Spec.VolumeName = pv.Name
 	passedOver := PassedOver{Volume: VolumeOf(f.Settings, pv, f.Class, released), Reason: TooLate}
 
-	for _, message := range []string{errNamedInVain(f.Claim, passedOver).Error(), FreshVolumeAdvice(f.Claim)} {
+	for _, message := range []string{errNamedVolumeRefused(f.Claim, passedOver).Error(), FreshVolumeAdvice(f.Claim)} {
 		if !warning.MatchString(message) {
 			t.Errorf("no warning: %s", message)
 		}
 	}
 
 	pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
-	if message := errNamedInVain(f.Claim, passedOver).Error(); warning.MatchString(message) {
+	if message := errNamedVolumeRefused(f.Claim, passedOver).Error(); warning.MatchString(message) {
 		t.Errorf("a warning in spite of Retain: %s", message)
 	}
 }

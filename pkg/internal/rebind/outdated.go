@@ -7,14 +7,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// newestToRead is how many of the most recently released volumes are read from the API server. More
-// than one is needed because the cache may lag, and releases may be out of order; see mayBeLatest.
+// newestToRead is how many of a recreated claim's earlier volumes are read from the API server,
+// counting from the latest release. One is not enough, because the cache may lag, and volumes may
+// be released out of order; see mayBeLatest.
 const newestToRead = 3
 
-// Outdated returns the names of the claim's earlier PersistentVolumes that need not be read from
-// the API server if LeavesEarlierVolumesAlone is true. An hourly backup that recreates its claim
-// leaves hundreds of volumes, and the claim is warned about only the latest.
+// Outdated returns the names of the claim's earlier PersistentVolumes that are too old to be worth
+// reading from the API server. An hourly backup that recreates its claim leaves hundreds of volumes,
+// and the claim is warned only about the latest. Use it only if LeavesEarlierVolumesAlone is true.
 func Outdated(cached Facts) sets.Set[string] {
+	// Volumes that are not released yet, or that are reserved, are always read.
 	released := slices.DeleteFunc(cached.namesakes(), func(v Volume) bool {
 		return awaitsRelease(v.PV) || v.IsReserved() || v.PV.Spec.ClaimRef.UID == cached.Claim.UID
 	})
@@ -31,8 +33,8 @@ func Outdated(cached Facts) sets.Set[string] {
 	return outdated
 }
 
-// LeavesEarlierVolumesAlone reports whether the claim neither gets a released volume nor has its opt-out
-// copied to one. That holds for a clone, a restore or an import that doesn't opt out of rebinding.
+// LeavesEarlierVolumesAlone reports whether the claim changes no released volume: it gets none, and
+// has no opt-out to copy to one. That holds for a clone, a restore or an import that doesn't opt out.
 func LeavesEarlierVolumesAlone(claim *corev1.PersistentVolumeClaim) bool {
 	return isFilledElsewhere(claim) && !optsOut(claim.Annotations)
 }

@@ -39,9 +39,9 @@ func BindPatch(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim)
 	return patch
 }
 
-// keepReserved returns the change that removes the bound-by-controller annotation. With that
-// annotation, kube-controller-manager clears claimRef if it has chosen another volume for the
-// claim, and any claim could then take the data.
+// keepReserved returns the change that removes the bound-by-controller annotation. If the
+// annotation stayed, and kube-controller-manager chose another volume for the claim, it would clear
+// claimRef. Any claim could then take the data.
 func keepReserved() map[string]*string {
 	return map[string]*string{storagehelpers.AnnBoundByController: nil}
 }
@@ -65,7 +65,8 @@ func WithOptOut(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 }
 
 // StaleOptOutPatch returns the patch that removes the annotations of OptOutPatch, so that a user's
-// later opt-out takes effect. It returns false unless pv has been bound again since.
+// later opt-out takes effect. It returns false unless pv has those annotations, and has since been
+// bound to another claim.
 func StaleOptOutPatch(pv *corev1.PersistentVolume) (Patch, bool) {
 	// Released counts too, because the sidecar may have been down while the volume was Bound.
 	wasBound := pv.Status.Phase == corev1.VolumeBound || pv.Status.Phase == corev1.VolumeReleased

@@ -25,7 +25,7 @@ type Reason int
 const (
 	// candidate means that there is no reason against the volume, so the claim may get it.
 	candidate Reason = iota
-	// Unprotected means that the volume has neither Retain nor a delete delay to keep it once released.
+	// Unprotected means that neither Retain nor a delete delay keeps the volume after its release.
 	Unprotected
 	// TooLate means that the claim was created after the end of the delete delay. It is also used
 	// if the deletion has begun and the claim would not have taken the volume anyway.
@@ -36,7 +36,7 @@ const (
 	// to the volume, or the next claim would find two volumes.
 	ClaimOptsOut
 	// HasOwnVolume means that the claim needs a volume of its own, for example because it is
-	// ephemeral or has a selector, and that its user needs no warning.
+	// ephemeral or has a selector. The user gets no warning about the earlier volume.
 	HasOwnVolume
 	// BeingDeleted means that DeleteVolume may have been called, or that the PV is being deleted.
 	BeingDeleted
@@ -48,23 +48,27 @@ const (
 	BoundElsewhere
 )
 
-// reasonAgainst returns why the claim does not get the volume of an earlier claim with its name, or
-// candidate if it may get it.
+// reasonAgainst returns why the claim does not get v, the volume of an earlier claim with its name.
+// It returns candidate if the claim may get v.
 func (f Facts) reasonAgainst(v Volume) Reason {
 	pv := v.PV
-	wantsEarlier := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim) && !isFilledElsewhere(f.Claim)
-	ofEarlierTenant := !f.isOfThisTenant(v) && !f.changedInThisNamespace(v)
+	wantsEarlierVolume := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim) && !isFilledElsewhere(f.Claim)
+	ofEarlierTenant := !f.passesNamespaceCheck(v) && !f.changedInThisNamespace(v)
 
+	// The first matching case wins. The order matters, because only some reasons cause a warning
+	// (see Unexpected), and only ClaimOptsOut causes a patch of the volume.
 	switch {
 	case Excluded(pv):
 		return VolumeOptsOut
 	case !v.isRetained() && v.Delay.Duration == 0 && v.Delay.Err == nil && !DeletionBegun(pv):
+		// Nothing keeps this volume. An invalid delay would keep it until the value is corrected.
 		return Unprotected
-	case wantsEarlier && DeletionBegun(pv):
+	case wantsEarlierVolume && DeletionBegun(pv):
 		return BeingDeleted
-	case DeletionBegun(pv), !v.isRetained() && !f.cameInTime(v):
+	case DeletionBegun(pv), !v.isRetained() && !f.claimPrecedesDeadline(v):
+		// The volume is being deleted, or its delay had ended before the claim was created.
 		return TooLate
-	case wantsEarlier && ofEarlierTenant:
+	case wantsEarlierVolume && ofEarlierTenant:
 		return OlderThanNamespace
 	case ofEarlierTenant && optsOut(f.Claim.Annotations):
 		// The user does not expect this volume, and the claim's opt-out must not be copied to what
@@ -72,36 +76,39 @@ func (f Facts) reasonAgainst(v Volume) Reason {
 		return HasOwnVolume
 	case optsOut(f.Claim.Annotations):
 		return ClaimOptsOut
-	case wantsEarlier && pv.DeletionTimestamp != nil:
+	case wantsEarlierVolume && pv.DeletionTimestamp != nil:
 		return BeingDeleted
 	case needsOwnVolume(f.Claim), pv.DeletionTimestamp != nil:
+		// The claim doesn't want an earlier volume, so it isn't warned of a PV that is being deleted.
 		return HasOwnVolume
-	case !wantsEarlier:
+	case !wantsEarlierVolume:
 		return FilledElsewhere
 	}
 	return candidate
 }
 
-// isOfThisTenant reports whether the volume is not older than the namespace, or the class doesn't care.
-func (f Facts) isOfThisTenant(v Volume) bool {
+// passesNamespaceCheck reports whether the volume is not older than the claim's namespace. An older
+// volume may belong to an earlier tenant. If the class doesn't ask for this check, all volumes pass.
+func (f Facts) passesNamespaceCheck(v Volume) bool {
 	return !ChecksNamespace(f.Class) || !v.PV.CreationTimestamp.Time.Before(f.NamespaceCreated)
 }
 
 // changedInThisNamespace reports whether the volume was bound or released since the namespace was
-// created, as happens when it is restored manually. Timestamps have whole seconds, and a tie counts
-// as a change, because a needless wait loses no data.
+// created, as happens when the volume is restored manually. Timestamps have whole seconds, and a
+// tie counts as a change. At worst, the claim then waits needlessly, which loses no data.
 func (f Facts) changedInThisNamespace(v Volume) bool {
-	return !v.phaseChanged().Before(f.NamespaceCreated)
+	return !v.phaseChangedAt().Before(f.NamespaceCreated)
 }
 
-// cameInTime reports whether the claim was created before the end of the volume's delete delay. It
-// does not matter when the sidecar first sees the claim.
-func (f Facts) cameInTime(v Volume) bool {
+// claimPrecedesDeadline reports whether the claim was created before the end of the volume's delete
+// delay. It does not matter when the sidecar first sees the claim.
+func (f Facts) claimPrecedesDeadline(v Volume) bool {
 	delayHasBegun := v.PV.Status.Phase == corev1.VolumeReleased
 	return !delayHasBegun || v.Delay.Holds(f.Claim.CreationTimestamp.Time)
 }
 
-// compareRelease orders volumes by the time of their release. One that is about to be released comes last.
+// compareRelease orders volumes by the time of their release. A volume that is not yet released is
+// last.
 func compareRelease(a, b Volume) int {
 	aAwaits := awaitsRelease(a.PV)
 	bAwaits := awaitsRelease(b.PV)
@@ -110,18 +117,19 @@ func compareRelease(a, b Volume) int {
 		return 1
 	case bAwaits && !aAwaits:
 		return -1
-	case a.phaseChanged().Equal(b.phaseChanged()):
+	case a.phaseChangedAt().Equal(b.phaseChangedAt()):
 		// Timestamps have whole seconds. The release is usually the last write to a volume, so the
 		// resource versions break the tie.
-		written, _ := resourceversion.CompareResourceVersion(a.PV.ResourceVersion, b.PV.ResourceVersion)
-		return cmp.Or(written, a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time))
+		versionOrder, _ := resourceversion.CompareResourceVersion(a.PV.ResourceVersion, b.PV.ResourceVersion)
+		return cmp.Or(versionOrder, a.PV.CreationTimestamp.Compare(b.PV.CreationTimestamp.Time))
 	}
-	return a.phaseChanged().Compare(b.phaseChanged())
+	return a.phaseChangedAt().Compare(b.phaseChangedAt())
 }
 
-// mayBeLatest returns the volumes that may have the latest data: the one that was released last,
-// followed by the volume of the most recent claim if that is another one. When claims follow each
-// other quickly, kube-controller-manager can miss a deletion and release an older volume later.
+// mayBeLatest returns the one or two volumes that may have the latest data. The first is the volume
+// that was released last. The second is the volume of the most recent claim, if that differs. The
+// two can differ when claims follow each other quickly, because kube-controller-manager can then
+// miss a deletion and release an older volume later.
 func mayBeLatest(volumes []Volume) []Volume {
 	if len(volumes) == 0 {
 		return nil
@@ -130,8 +138,8 @@ func mayBeLatest(volumes []Volume) []Volume {
 	releasedLast := slices.MaxFunc(volumes, compareRelease)
 	boundLast := releasedLast
 	for _, v := range volumes {
-		// The resource version in claimRef shows which claim was the most recent. It cannot decide
-		// alone, because the caches drop it, and a manual patch may omit it or leave it outdated.
+		// The resource version in claimRef shows which claim was the most recent. It is only a
+		// hint, because the caches drop it, and a manual patch may omit it or leave it outdated.
 		order, err := resourceversion.CompareResourceVersion(
 			v.PV.Spec.ClaimRef.ResourceVersion, boundLast.PV.Spec.ClaimRef.ResourceVersion)
 		if err == nil && order > 0 {
@@ -147,57 +155,59 @@ func mayBeLatest(volumes []Volume) []Volume {
 
 // Unexpected returns the volumes that the user may have expected to get, and must be warned about.
 func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
-	var replaced []Volume
+	var filledElsewhere []Volume
 	for _, v := range volumes {
 		switch v.Reason {
 		case BeingDeleted, OlderThanNamespace, BoundElsewhere:
 			unexpected = append(unexpected, v)
 		case FilledElsewhere:
-			replaced = append(replaced, v.Volume)
+			filledElsewhere = append(filledElsewhere, v.Volume)
 		case candidate, Unprotected, TooLate, VolumeOptsOut, ClaimOptsOut, HasOwnVolume:
 			// These are ordinary outcomes, which need no warning.
 		}
 	}
 
-	// Warn only about the latest volumes, because hourly backups leave dozens.
-	for _, v := range mayBeLatest(replaced) {
+	// An hourly backup that recreates its claim leaves dozens of volumes, so warn only about the
+	// latest.
+	for _, v := range mayBeLatest(filledElsewhere) {
 		unexpected = append(unexpected, PassedOver{Volume: v, Reason: FilledElsewhere})
 	}
 	return unexpected
 }
 
-// Missed returns the volumes that a claim must be warned about, now that it is Bound to the
+// Missed returns the earlier volumes that a claim must be warned about, now that it is Bound to the
 // PersistentVolume boundTo. facts.Claim is the last version of the claim before it was Bound.
-// rebound says whether it has got an earlier volume.
+// rebound says whether boundTo is the volume of an earlier claim.
 func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
 	if !Applies(facts.Settings, facts.Class) {
 		return nil
 	}
 
 	// Ignore volumeName. Kubernetes sets it too, so it no longer shows what the user asked for.
-	pending := *facts.Claim
-	pending.Spec.VolumeName = ""
-	facts.Claim = &pending
+	unboundClaim := *facts.Claim
+	unboundClaim.Spec.VolumeName = ""
+	facts.Claim = &unboundClaim
 
 	var missed []PassedOver
 	for _, v := range facts.namesakes() {
-		if v.PV.Name == boundTo || facts.isUnused(v.PV) {
+		if v.PV.Name == boundTo || facts.hasNoEarlierData(v.PV) {
 			continue
 		}
 		switch reason := facts.reasonAgainst(v); {
 		case reason == candidate:
 			missed = append(missed, PassedOver{Volume: v, Reason: BoundElsewhere})
 		case reason == FilledElsewhere, !rebound:
-			// A claim that has its data back needs no warning for the other reasons.
+			// If the claim was rebound, it has its data back, and only FilledElsewhere is still
+			// reported.
 			missed = append(missed, PassedOver{Volume: v, Reason: reason})
 		}
 	}
 	return Unexpected(missed)
 }
 
-// isUnused reports whether pv holds no data of an earlier claim, because it was created for this
-// claim or was reserved for it by Kubernetes alone.
-func (f Facts) isUnused(pv *corev1.PersistentVolume) bool {
+// hasNoEarlierData reports whether pv holds no data of an earlier claim, because pv was created for
+// this claim, or because Kubernetes reserved it for this claim without the sidecar.
+func (f Facts) hasNoEarlierData(pv *corev1.PersistentVolume) bool {
 	reservedByKubernetes := pv.Spec.ClaimRef.UID == f.Claim.UID &&
 		metav1.HasAnnotation(pv.ObjectMeta, storagehelpers.AnnBoundByController)
 	return reservedByKubernetes || volume.NamedAfter(pv.Name, f.Claim.UID)

@@ -14,8 +14,8 @@ import (
 // from the API server again, because a watch can be stuck.
 const CacheTrust = time.Minute
 
-// Reading is the last decision about a claim that was based on objects from the API server. It
-// avoids further reads while kube-controller-manager works through its queue.
+// Reading is the last decision about a claim for which the objects were read from the API server.
+// Remembering it avoids further reads while kube-controller-manager works through its queue.
 type Reading struct {
 	// At is when the objects were read or, before the first read, when the claim was first seen.
 	At time.Time
@@ -32,35 +32,37 @@ func (r Reading) StillWaits(cached Facts, now time.Time) (Decision, bool) {
 	}
 
 	// The last decision stands if nothing that it depends on has changed.
-	if r.Cached.Claim != nil && slices.Equal(r.versions(r.Cached), r.versions(cached)) {
+	if r.Cached.Claim != nil && slices.Equal(r.fingerprint(r.Cached), r.fingerprint(cached)) {
 		return r.Decision, r.Decision.Action == AwaitRelease || r.Decision.Action == AwaitBinding
 	}
 
-	// The caches lack the size and the modes of a volume, and AwaitRelease is the only wait for
-	// kube-controller-manager that does not depend on those.
-	d := Decide(cached)
-	return d, d.Action == AwaitRelease
+	// The objects have changed or were never read, so decide from the caches. They lack the size
+	// and the modes of a volume, which AwaitBinding depends on. Only AwaitRelease can be trusted.
+	decision := Decide(cached)
+	return decision, decision.Action == AwaitRelease
 }
 
-// versions returns a fingerprint of the class, the claim's opt-out and the volumes of claims with
-// this name. It ignores the writes that bind the reserved volume, which don't affect the decision.
-func (r Reading) versions(f Facts) []string {
-	versions := []string{f.Class.ResourceVersion, f.Claim.Annotations[wellknown.AnnRebind]}
-	for _, v := range f.namesakes() {
-		versions = append(versions, v.PV.Name)
+// fingerprint returns values that change with the class, the claim's opt-out, or the volumes of
+// claims with this name. It ignores the writes that bind the reserved volume, which don't affect
+// the decision.
+func (r Reading) fingerprint(facts Facts) []string {
+	parts := []string{facts.Class.ResourceVersion, facts.Claim.Annotations[wellknown.AnnRebind]}
+	for _, v := range facts.namesakes() {
+		parts = append(parts, v.PV.Name)
 		if !r.isBeingBound(v.PV) {
-			versions = append(versions, v.PV.ResourceVersion)
+			parts = append(parts, v.PV.ResourceVersion)
 		}
 	}
-	return versions
+	return parts
 }
 
-// isBeingBound reports whether pv is the reserved volume, before or after the writes that bind it.
+// isBeingBound reports whether the last decision waits for pv to be bound to the claim.
 func (r Reading) isBeingBound(pv *corev1.PersistentVolume) bool {
 	reserved := r.Decision.PV
 	uid := pv.Spec.ClaimRef.UID
 	if r.Decision.Action != AwaitBinding || pv.Name != reserved.Name || pv.DeletionTimestamp != nil {
 		return false
 	}
+	// claimRef must have the claim's UID, or still have the UID that it had at the last decision.
 	return uid == r.Cached.Claim.UID || uid == reserved.Spec.ClaimRef.UID
 }
