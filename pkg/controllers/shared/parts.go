@@ -35,11 +35,13 @@ type Parts struct {
 	PVAccess *cluster.Access
 	// Finalizers changes the finalizers of PersistentVolumes.
 	Finalizers *cluster.PVFinalizers
+
 	// Locks has a lock for each volume name. Drivers identify a volume by its name, and two claims
 	// may get the same name if names are short (--volume-name-uuid-length).
 	Locks *loop.Locks
 	// Deletions keeps CreateVolume and DeleteVolume calls for the same directory from overlapping.
 	Deletions *deletions.Tracker
+
 	// RetryStart is the first delay of the exponential backoff (--retry-interval-start).
 	RetryStart time.Duration
 	// RetryMax is the longest delay of the backoff (--retry-interval-max).
@@ -64,7 +66,7 @@ type Observer interface {
 	// VolumeCreated and VolumeDeleted get the node affinity of the PersistentVolume, which may be nil.
 	VolumeCreated(class string, affinity *corev1.VolumeNodeAffinity)
 	VolumeDeleted(class string, affinity *corev1.VolumeNodeAffinity)
-	// CreateFailed is called for a failed CreateVolume, and if a claim needs a change or another node.
+	// CreateFailed is called when CreateVolume fails, or when a claim needs a change or another node.
 	CreateFailed(class string)
 }
 
@@ -95,11 +97,11 @@ func New(
 }
 
 // CheckRequired returns an error that names the missing fields of a Config, or nil if there are
-// none. missing maps the name of each required field to whether it is unset.
-func CheckRequired(missing map[string]bool) error {
+// none. isUnset maps the name of each required field to whether it is unset.
+func CheckRequired(isUnset map[string]bool) error {
 	var errs []error
-	for _, name := range slices.Sorted(maps.Keys(missing)) {
-		if missing[name] {
+	for _, name := range slices.Sorted(maps.Keys(isUnset)) {
+		if isUnset[name] {
 			errs = append(errs, fmt.Errorf("no %s", name))
 		}
 	}

@@ -23,6 +23,7 @@ func Get(ctx context.Context, client kubernetes.Interface, name string) (*storag
 		return nil, err
 	}
 
+	// The API server doesn't serve the resource in v1.
 	beta, err := client.StorageV1beta1().VolumeAttributesClasses().Get(ctx, name, metav1.GetOptions{})
 	switch {
 	case apierr.NotServed(err):

@@ -55,44 +55,44 @@ type CachedTopologies interface {
 // and queues those claims once the object is ready. It is safe for concurrent use.
 type Waker struct {
 	cfg Config
-	// cached polls what the informer caches can show: topologies, ReferenceGrants and the sources
+	// cachePoller polls what the informer caches can show: topologies, ReferenceGrants and the sources
 	// of clones. It is separate so that these polls never wait for a request to the API server.
-	cached *poller
+	cachePoller *poller
 	// The other pollers read VolumeSnapshots, VolumeAttributesClasses and Secrets.
-	snapshots  *poller
-	attributes *poller
-	secrets    *poller
+	snapshotPoller   *poller
+	attributesPoller *poller
+	secretPoller     *poller
 }
 
 // New returns a Waker, which does not poll until Run is called.
 func New(cfg Config) *Waker {
 	return &Waker{
-		cfg:        cfg,
-		cached:     newPoller(cfg, cachePace),
-		snapshots:  newPoller(cfg, requestPace),
-		attributes: newPoller(cfg, requestPace),
-		secrets:    newSecretPoller(cfg),
+		cfg:              cfg,
+		cachePoller:      newPoller(cfg, cacheSchedule),
+		snapshotPoller:   newPoller(cfg, requestSchedule),
+		attributesPoller: newPoller(cfg, requestSchedule),
+		secretPoller:     newSecretPoller(cfg),
 	}
 }
 
 // Run polls until ctx ends.
 func (w *Waker) Run(ctx context.Context) {
 	var running sync.WaitGroup
-	for _, p := range []*poller{w.cached, w.snapshots, w.attributes, w.secrets} {
+	for _, p := range []*poller{w.cachePoller, w.snapshotPoller, w.attributesPoller, w.secretPoller} {
 		running.Go(func() { loop.Restart(ctx, "causes", p.run) })
 	}
 	running.Wait()
 }
 
 // Observe takes the input and the error of provisioning.MakePlan, and starts polling the object that
-// the claim waits for, if any. That replaces the claim's earlier wait, except one for a Secret.
+// the claim waits for, if any. It ends the claim's earlier wait, unless that wait is for a Secret.
 //
-// A claim waits only for a condition that is false in its facts. Otherwise a claim that fails
-// although its source is ready would be retried at each poll.
+// A claim waits only for a condition that was false when its facts were read. If it waited for a
+// source that was ready all along, each poll would retry the claim.
 func (w *Waker) Observe(facts provisioning.Facts, err error) {
-	w.cached.forget(facts.Claim.UID)
-	w.snapshots.forget(facts.Claim.UID)
-	w.attributes.forget(facts.Claim.UID)
+	w.cachePoller.forget(facts.Claim.UID)
+	w.snapshotPoller.forget(facts.Claim.UID)
+	w.attributesPoller.forget(facts.Claim.UID)
 	if err == nil {
 		return
 	}
@@ -104,17 +104,20 @@ func (w *Waker) Observe(facts provisioning.Facts, err error) {
 		// The VolumeAttributesClass is missing, or belongs to another driver.
 		w.awaitAttributesClass(facts.Claim)
 	case reason != provisioning.ReasonSource, facts.SourceErr != nil:
-		// There is nothing to poll if the failure has another reason, or the reference is invalid.
+		// The cases below are about the data source. There is nothing to poll if the failure has
+		// another reason, or if the reference to the source is invalid.
 	case !facts.Granted:
 		w.awaitGrant(facts.Claim, facts.Source)
-	case facts.Source.Kind == source.Claim && !claimReady(facts.SourceClaim):
-		w.awaitClaim(facts.Claim, facts.Source)
+	case facts.Source.Kind == source.Claim && !isClaimReady(facts.SourceClaim):
+		w.awaitSourceClaim(facts.Claim, facts.Source)
 	case apierrors.IsForbidden(facts.ContentErr), errors.Is(facts.ContentErr, source.ErrSnapshotsNotServed):
 		// Polls would fail in the same way, so the claim is left to its backoff.
-	case facts.Source.Kind == source.Snapshot && (!snapshotReady(facts.Snapshot) || !contentReady(facts.Content)):
+	case facts.Source.Kind == source.Snapshot && (!isSnapshotReady(facts.Snapshot) || !isContentReady(facts.Content)):
 		w.awaitSnapshot(facts.Claim, facts.Source)
 	}
 }
+
+// The following await methods don't block. Each registers a condition with a poller.
 
 func (w *Waker) awaitTopology(facts provisioning.Facts) {
 	topologies, ok := w.cfg.Reader.Topologies.(CachedTopologies)
@@ -123,27 +126,27 @@ func (w *Waker) awaitTopology(facts provisioning.Facts) {
 	}
 	request := w.cfg.Reader.Settings.TopologyRequest(facts.Claim, facts.Translated,
 		provisioning.Placement{Node: facts.SelectedNode})
-	w.cached.await(facts.Claim.UID,
-		key{node: facts.SelectedNode, class: facts.Class.Name, classVersion: facts.Class.ResourceVersion},
+	w.cachePoller.await(facts.Claim.UID,
+		causeKey{node: facts.SelectedNode, class: facts.Class.Name, classVersion: facts.Class.ResourceVersion},
 		func(context.Context) bool { return topologies.CanRequire(request) })
 }
 
 func (w *Waker) awaitGrant(claim *corev1.PersistentVolumeClaim, ref source.Reference) {
 	namespace := claim.Namespace
-	w.cached.await(claim.UID, key{source: ref, grantee: namespace}, func(context.Context) bool {
+	w.cachePoller.await(claim.UID, causeKey{source: ref, grantee: namespace}, func(context.Context) bool {
 		grants, err := w.cfg.Reader.Cache.Grants(ref.Namespace)
 		return err == nil && source.Granted(ref, namespace, grants)
 	})
 }
 
-func (w *Waker) awaitClaim(claim *corev1.PersistentVolumeClaim, ref source.Reference) {
-	w.cached.await(claim.UID, key{source: ref}, func(context.Context) bool {
-		return claimReady(w.cfg.Reader.Cache.Claim(ref.Namespace, ref.Name))
+func (w *Waker) awaitSourceClaim(claim *corev1.PersistentVolumeClaim, ref source.Reference) {
+	w.cachePoller.await(claim.UID, causeKey{source: ref}, func(context.Context) bool {
+		return isClaimReady(w.cfg.Reader.Cache.Claim(ref.Namespace, ref.Name))
 	})
 }
 
 func (w *Waker) awaitSnapshot(claim *corev1.PersistentVolumeClaim, ref source.Reference) {
-	w.snapshots.await(claim.UID, key{source: ref}, func(ctx context.Context) bool {
+	w.snapshotPoller.await(claim.UID, causeKey{source: ref}, func(ctx context.Context) bool {
 		ready, err := w.readSnapshot(ctx, ref)
 		if err != nil {
 			// Logging is enough, because the claim's own retries report the error.
@@ -156,7 +159,7 @@ func (w *Waker) awaitSnapshot(claim *corev1.PersistentVolumeClaim, ref source.Re
 
 func (w *Waker) awaitAttributesClass(claim *corev1.PersistentVolumeClaim) {
 	name := ptr.Deref(claim.Spec.VolumeAttributesClassName, "")
-	w.attributes.await(claim.UID, key{class: name}, func(ctx context.Context) bool {
+	w.attributesPoller.await(claim.UID, causeKey{class: name}, func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		class, err := attributesclass.Get(ctx, w.cfg.Client, name)
@@ -172,25 +175,25 @@ func (w *Waker) readSnapshot(ctx context.Context, ref source.Reference) (bool, e
 
 	client := w.cfg.Snapshots.SnapshotV1()
 	snapshot, err := client.VolumeSnapshots(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
-	if err != nil || !snapshotReady(snapshot) {
+	if err != nil || !isSnapshotReady(snapshot) {
 		return false, err
 	}
 	content, err := client.VolumeSnapshotContents().Get(
 		ctx, *snapshot.Status.BoundVolumeSnapshotContentName, metav1.GetOptions{})
-	return err == nil && contentReady(content), err
+	return err == nil && isContentReady(content), err
 }
 
-func claimReady(claim *corev1.PersistentVolumeClaim) bool {
+func isClaimReady(claim *corev1.PersistentVolumeClaim) bool {
 	return claim != nil && claim.DeletionTimestamp == nil && claim.Status.Phase == corev1.ClaimBound
 }
 
-func snapshotReady(snapshot *snapv1.VolumeSnapshot) bool {
+func isSnapshotReady(snapshot *snapv1.VolumeSnapshot) bool {
 	if snapshot == nil || snapshot.DeletionTimestamp != nil || snapshot.Status == nil {
 		return false
 	}
 	return snapshot.Status.BoundVolumeSnapshotContentName != nil && ptr.Deref(snapshot.Status.ReadyToUse, false)
 }
 
-func contentReady(content *snapv1.VolumeSnapshotContent) bool {
+func isContentReady(content *snapv1.VolumeSnapshotContent) bool {
 	return content != nil && content.Status != nil && ptr.Deref(content.Status.SnapshotHandle, "") != ""
 }

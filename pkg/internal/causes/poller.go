@@ -13,40 +13,45 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
 
-// oldAfter is how long claims can wait for a condition before it counts as old, and may be polled
-// less often. Such a long wait is probably due to a mistake that nobody is correcting.
+// oldAfter is how long claims can wait for a condition, such as a snapshot becoming ready, before
+// it counts as old and may be polled less often. Such a long wait is probably due to a mistake that
+// nobody is correcting.
 const oldAfter = time.Hour
 
-// pace says how often a poller checks its causes, which are the conditions that claims wait for.
-type pace struct {
+// schedule says how often a poller checks its causes, which are the conditions that claims wait for.
+type schedule struct {
 	// betweenRounds is the pause before each round of polls.
 	betweenRounds time.Duration
 	// betweenOldPolls is the shortest time between two polls of a cause that is older than oldAfter.
 	betweenOldPolls time.Duration
-	// maxPerRound, unless it is zero, limits a round to the causes that last gained a claim.
+	// maxPerRound limits the polls in a round, and zero means no limit. The causes that most
+	// recently gained a claim are polled.
 	maxPerRound int
 }
 
 var (
-	// cachePace is for polls that only look at informer caches.
-	cachePace = pace{betweenRounds: time.Second, betweenOldPolls: 5 * time.Second}
-	// requestPace is for polls that send requests to the API server.
-	requestPace = pace{betweenRounds: 3 * time.Second, betweenOldPolls: 30 * time.Second}
+	// cacheSchedule is for polls that only look at informer caches.
+	cacheSchedule = schedule{betweenRounds: time.Second, betweenOldPolls: 5 * time.Second}
+	// requestSchedule is for polls that send requests to the API server.
+	requestSchedule = schedule{betweenRounds: 3 * time.Second, betweenOldPolls: 30 * time.Second}
 )
 
-// key identifies a cause. Claims with equal keys wait for the same condition. Each kind of cause
-// sets only the fields that it needs.
-type key struct {
+// causeKey identifies a cause. Claims with equal keys wait for the same condition. Each kind of
+// cause sets only the fields that it needs.
+type causeKey struct {
 	// source is the data source that must become ready, or needs a ReferenceGrant.
 	source source.Reference
 	// grantee is the namespace that needs a ReferenceGrant for the source.
 	grantee string
+
 	// node is the selected node of a claim that waits for its topology requirement.
 	node string
-	// class is the StorageClass of such a claim or, on its own, an awaited VolumeAttributesClass.
+	// class is the StorageClass of that claim. If a claim waits for a VolumeAttributesClass, class
+	// is the name of that object instead.
 	class string
 	// classVersion is the resource version of that StorageClass.
 	classVersion string
+
 	// secret is a Secret that must be created or changed.
 	secret corev1.SecretReference
 	// digest identifies the data that the Secret had when the claim failed.
@@ -55,9 +60,10 @@ type key struct {
 
 // cause is a condition with the claims that wait for it.
 type cause struct {
-	ready  func(context.Context) bool
-	claims sets.Set[types.UID]
-	// awaitedAt is when the first claim began to wait or, if the pace has a maxPerRound, the latest one.
+	isReady func(context.Context) bool
+	claims  sets.Set[types.UID]
+	// awaitedAt is when the first claim began to wait. If the schedule has a maxPerRound, it is
+	// when the latest claim began to wait.
 	awaitedAt time.Time
 	// polledAt is when a round last considered the cause for a poll.
 	polledAt time.Time
@@ -66,63 +72,64 @@ type cause struct {
 // poller checks its causes one after the other, in rounds, and wakes the claims of those that are
 // ready. It runs no timer while it has no causes.
 type poller struct {
-	pace pace
-	// waits reports whether a claim is still worth polling for.
-	waits func(claim types.UID) bool
+	schedule schedule
+	// isWaiting reports whether a claim is still worth polling for.
+	isWaiting func(claimUID types.UID) bool
 	// wake queues a claim for the provisioner.
-	wake func(claim types.UID)
+	wake func(claimUID types.UID)
 	// roundRequested holds a value when another round is needed.
 	roundRequested chan struct{}
 
+	// mu guards the two maps, and the claims and times of each cause.
 	mu      sync.Mutex
-	causes  map[key]*cause
+	causes  map[causeKey]*cause
 	byClaim map[types.UID]*cause
 }
 
-func newPoller(cfg Config, pace pace) *poller {
+func newPoller(cfg Config, schedule schedule) *poller {
 	return &poller{
-		pace:           pace,
-		waits:          cfg.Waits,
+		schedule:       schedule,
+		isWaiting:      cfg.Waits,
 		wake:           cfg.Wake,
 		roundRequested: make(chan struct{}, 1),
-		causes:         map[key]*cause{},
+		causes:         map[causeKey]*cause{},
 		byClaim:        map[types.UID]*cause{},
 	}
 }
 
-// await arranges for the claim to be woken once, when ready returns true. It replaces any earlier
-// wait of the claim in this poller.
-func (p *poller) await(claim types.UID, causeKey key, ready func(context.Context) bool) {
+// await arranges for the claim to be woken once, when isReady returns true. It replaces any earlier
+// wait of the claim in this poller. If the cause exists already, it keeps its own isReady.
+func (p *poller) await(claimUID types.UID, key causeKey, isReady func(context.Context) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	awaited := p.causes[causeKey]
+	awaited := p.causes[key]
 	if awaited == nil {
-		awaited = &cause{ready: ready, claims: sets.New[types.UID](), awaitedAt: time.Now()}
-		p.causes[causeKey] = awaited
+		awaited = &cause{isReady: isReady, claims: sets.New[types.UID](), awaitedAt: time.Now()}
+		p.causes[key] = awaited
 	}
-	if p.pace.maxPerRound > 0 && !awaited.claims.Has(claim) {
+	if p.schedule.maxPerRound > 0 && !awaited.claims.Has(claimUID) {
 		awaited.awaitedAt = time.Now()
 	}
 
-	p.forgetLocked(claim)
-	awaited.claims.Insert(claim)
-	p.byClaim[claim] = awaited
+	p.forgetLocked(claimUID)
+	awaited.claims.Insert(claimUID)
+	p.byClaim[claimUID] = awaited
 	p.requestRound()
 }
 
 // forget ends the wait of a claim. The cause stays until the next round, so that it keeps its age
 // if the claim is retried and waits for it again.
-func (p *poller) forget(claim types.UID) {
+func (p *poller) forget(claimUID types.UID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forgetLocked(claim)
+	p.forgetLocked(claimUID)
 }
 
-func (p *poller) forgetLocked(claim types.UID) {
-	if c := p.byClaim[claim]; c != nil {
-		c.claims.Delete(claim)
-		delete(p.byClaim, claim)
+func (p *poller) forgetLocked(claimUID types.UID) {
+	if awaited := p.byClaim[claimUID]; awaited != nil {
+		awaited.claims.Delete(claimUID)
+		delete(p.byClaim, claimUID)
 	}
 }
 
@@ -134,20 +141,21 @@ func (p *poller) requestRound() {
 	}
 }
 
+// run polls until ctx ends. Before each round, it waits for a request, and then pauses.
 func (p *poller) run(ctx context.Context) {
-	for receive(ctx, p.roundRequested) && receive(ctx, time.After(p.pace.betweenRounds)) {
-		for _, c := range p.beginRound(time.Now()) {
-			if ctx.Err() == nil && c.ready(ctx) {
-				for _, claim := range p.takeClaims(c) {
-					p.wake(claim)
+	for waitFor(ctx, p.roundRequested) && waitFor(ctx, time.After(p.schedule.betweenRounds)) {
+		for _, awaited := range p.beginRound(time.Now()) {
+			if ctx.Err() == nil && awaited.isReady(ctx) {
+				for _, claimUID := range p.takeClaims(awaited) {
+					p.wake(claimUID)
 				}
 			}
 		}
 	}
 }
 
-// receive waits for a value. It returns false if ctx ends first.
-func receive[T any](ctx context.Context, values <-chan T) bool {
+// waitFor waits for a value. It returns false if ctx ends first.
+func waitFor[T any](ctx context.Context, values <-chan T) bool {
 	select {
 	case <-values:
 		return true
@@ -163,17 +171,18 @@ func (p *poller) beginRound(now time.Time) []*cause {
 	defer p.mu.Unlock()
 
 	var toPoll []*cause
-	for causeKey, awaited := range p.causes {
-		if now.Sub(awaited.awaitedAt) > oldAfter && now.Sub(awaited.polledAt) < p.pace.betweenOldPolls {
-			continue
+	for key, awaited := range p.causes {
+		if now.Sub(awaited.awaitedAt) > oldAfter && now.Sub(awaited.polledAt) < p.schedule.betweenOldPolls {
+			continue // The cause is old, and was polled recently enough.
 		}
-		for claim := range awaited.claims {
-			if !p.waits(claim) {
-				p.forgetLocked(claim)
+
+		for claimUID := range awaited.claims {
+			if !p.isWaiting(claimUID) {
+				p.forgetLocked(claimUID)
 			}
 		}
 		if len(awaited.claims) == 0 {
-			delete(p.causes, causeKey)
+			delete(p.causes, key)
 			continue
 		}
 		awaited.polledAt = now
@@ -185,19 +194,19 @@ func (p *poller) beginRound(now time.Time) []*cause {
 	}
 
 	slices.SortFunc(toPoll, func(a, b *cause) int { return b.awaitedAt.Compare(a.awaitedAt) })
-	if p.pace.maxPerRound > 0 {
-		return toPoll[:min(len(toPoll), p.pace.maxPerRound)]
+	if p.schedule.maxPerRound > 0 {
+		return toPoll[:min(len(toPoll), p.schedule.maxPerRound)]
 	}
 	return toPoll
 }
 
 // takeClaims ends the waits for a cause, and returns their claims.
-func (p *poller) takeClaims(c *cause) []types.UID {
+func (p *poller) takeClaims(awaited *cause) []types.UID {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	claims := c.claims.UnsortedList()
-	for _, claim := range claims {
-		p.forgetLocked(claim)
+	claims := awaited.claims.UnsortedList()
+	for _, claimUID := range claims {
+		p.forgetLocked(claimUID)
 	}
 	return claims
 }

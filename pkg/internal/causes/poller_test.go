@@ -25,7 +25,7 @@ func withCrowd(t *testing.T, test func(t *testing.T, c *crowd)) {
 		c.poller = newPoller(Config{
 			Waits: func(types.UID) bool { return !c.gone.Load() },
 			Wake:  func(types.UID) { c.woken.Add(1) },
-		}, requestPace)
+		}, requestSchedule)
 		go c.run(t.Context())
 		c.retry()
 		test(t, c)
@@ -37,7 +37,7 @@ func (c *crowd) retry() {
 	for i := range 100 {
 		claim := types.UID(strconv.Itoa(i))
 		c.forget(claim)
-		c.await(claim, key{node: "n"}, func(context.Context) bool {
+		c.await(claim, causeKey{node: "n"}, func(context.Context) bool {
 			c.polls.Add(1)
 			return c.ready.Load()
 		})

@@ -13,44 +13,46 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// secretPace keeps the polls of provisioner Secrets few, because any failed CreateVolume call might
-// be due to the Secret, each claim can have its own, and reads of Secrets are audited.
-var secretPace = pace{betweenRounds: 20 * time.Second, maxPerRound: 5}
+// secretSchedule polls provisioner Secrets sparingly. Any failed CreateVolume call might be due to
+// the Secret, each claim can have its own Secret, and reads of Secrets are audited.
+var secretSchedule = schedule{betweenRounds: 20 * time.Second, maxPerRound: 5}
 
 // newSecretPoller returns a poller that gives up on a claim once it has been failing for oldAfter.
 func newSecretPoller(cfg Config) *poller {
-	p := newPoller(cfg, secretPace)
-	p.waits = func(claim types.UID) bool {
+	p := newPoller(cfg, secretSchedule)
+	p.isWaiting = func(claim types.UID) bool {
 		return cfg.Waits(claim) && time.Since(cfg.FailingSince(claim)) < oldAfter
 	}
 	return p
 }
 
 // AwaitSecret queues the claim of a failed attempt again when its provisioner Secret is created or
-// its data changes. used and readErr are the results of reading the Secret for that attempt.
-func (w *Waker) AwaitSecret(plan *provisioning.Plan, used *corev1.Secret, readErr error) {
+// its data changes. usedSecret and readErr are the results of reading the Secret for that attempt.
+func (w *Waker) AwaitSecret(plan *provisioning.Plan, usedSecret *corev1.Secret, readErr error) {
 	ref := plan.Secrets.Provisioner
 	// With --node-deployment, thousands of sidecars might poll, so none does.
-	onEveryNode := w.cfg.Reader.Node != ""
+	runsOnEveryNode := w.cfg.Reader.Node != ""
 	switch {
-	case ref == nil, onEveryNode, apierrors.IsForbidden(readErr):
-		w.secrets.forget(plan.Claim.UID)
+	case ref == nil, runsOnEveryNode, apierrors.IsForbidden(readErr):
+		// The claim has no Secret, or this sidecar must not poll it.
+		w.secretPoller.forget(plan.Claim.UID)
 		return
 	case readErr != nil && !apierrors.IsNotFound(readErr):
 		// Such an error says nothing about the Secret, so any earlier wait continues.
 		return
 	}
 
-	known := digestOf(used)
-	w.secrets.await(plan.Claim.UID, key{secret: *ref, digest: known}, func(ctx context.Context) bool {
+	usedDigest := digestOf(usedSecret)
+	w.secretPoller.await(plan.Claim.UID, causeKey{secret: *ref, digest: usedDigest}, func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
 		secret, err := cluster.GetSecret(ctx, w.cfg.Client, ref.Namespace, ref.Name)
 		if err != nil {
-			// Waking the claim on Forbidden ends the polls, and its own read reports the error.
+			// On Forbidden, wake the claim. That ends the polls, and the claim's retry reports the
+			// error.
 			return apierrors.IsForbidden(err)
 		}
-		return digestOf(secret) != known
+		return digestOf(secret) != usedDigest
 	})
 }
 

@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	// MaxLimit is the default of Config.Limit, and the longest value that callers should set. Most
-	// restarts of a driver take less time.
+	// MaxLimit is the longest time that claims wait for a disconnected CSI driver before they get
+	// an event. It is the default of Config.Limit, and callers should not set more. Most restarts
+	// of a driver take less time.
 	MaxLimit = 30 * time.Second
-	// maxLead is how long before Config.Limit the events are recorded at the earliest. It leaves
-	// time to write them before a leader that has lost its driver exits.
-	maxLead = 5 * time.Second
+	// maxLeadTime is the most by which the events precede Config.Limit. A leader that has lost its
+	// driver exits, and the events need time to be written before that.
+	maxLeadTime = 5 * time.Second
 	// maxClaims is how many claims at most get an event during one absence of the driver.
-	maxClaims = 100
-	// reason is the reason of the events.
-	reason = "DriverNotConnected"
+	maxClaims   = 100
+	eventReason = "DriverNotConnected"
 )
 
 // Config describes a Controller. All fields except Pod and Limit are required.
 type Config struct {
 	// Driver is the name of the CSI driver.
 	Driver string
-	// Away returns when the driver was disconnected, or the zero time if it is connected. why is
-	// the error of the last attempt to connect, or nil if there was none.
-	Away func() (since time.Time, why error)
+	// Away returns when the driver was disconnected, or the zero time if it is connected.
+	// connectErr is the error of the last attempt to connect, or nil if there was none.
+	Away func() (since time.Time, connectErr error)
 	// Waiting returns the claims that wait for the driver, the oldest first.
 	Waiting func() []*corev1.PersistentVolumeClaim
 	// Recorder records the events.
@@ -48,8 +48,8 @@ type Config struct {
 // Controller records Warning events on the claims that are waiting for the CSI driver while it is
 // not connected. Use New to create one.
 type Controller struct {
-	cfg      Config
-	recorded recorded
+	cfg     Config
+	absence absence
 }
 
 // New checks cfg and returns a controller that is not running.
@@ -61,20 +61,20 @@ func New(cfg Config) (*Controller, error) {
 	return &Controller{cfg: cfg}, nil
 }
 
-// lead returns how long before Limit the controller starts to record events. Run checks twice in
+// leadTime returns how long before Limit the controller starts to record events. Run checks twice in
 // that time, so at least half of it remains for writing them.
-func (c *Controller) lead() time.Duration { return min(maxLead, c.cfg.Limit/2) }
+func (c *Controller) leadTime() time.Duration { return min(maxLeadTime, c.cfg.Limit/2) }
 
-// Run checks the driver until stop ends. It may be called again after it has returned.
-func (c *Controller) Run(stop, _ context.Context) error {
-	ticker := time.NewTicker(c.lead() / 2)
+// Run checks the driver until stopCtx ends. It may be called again after it has returned.
+func (c *Controller) Run(stopCtx, _ context.Context) error {
+	ticker := time.NewTicker(c.leadTime() / 2)
 	defer ticker.Stop()
 	for {
 		select {
-		case <-stop.Done():
+		case <-stopCtx.Done():
 			return nil
 		case <-ticker.C:
-			loop.GuardFunc(stop, "driver away", func() { c.check(stop) })
+			loop.GuardFunc(stopCtx, "driver away", func() { c.check(stopCtx) })
 		}
 	}
 }
@@ -83,11 +83,12 @@ func (c *Controller) Run(stop, _ context.Context) error {
 func (c *Controller) check(ctx context.Context) {
 	since, connectErr := c.cfg.Away()
 	var waiting []*corev1.PersistentVolumeClaim
-	if !since.IsZero() && time.Since(since) >= c.cfg.Limit-c.lead() {
+	if !since.IsZero() && time.Since(since) >= c.cfg.Limit-c.leadTime() {
 		waiting = c.cfg.Waiting()
 	}
-	claims, overflow := c.recorded.next(since, waiting)
-	if len(claims) == 0 && !overflow {
+
+	toWarn, warnPod := c.absence.selectUnwarned(since, waiting)
+	if len(toWarn) == 0 && !warnPod {
 		return
 	}
 
@@ -97,11 +98,11 @@ func (c *Controller) check(ctx context.Context) {
 		message += ": " + connectErr.Error()
 	}
 
-	for _, claim := range claims {
-		c.cfg.Recorder.Event(claim, corev1.EventTypeWarning, reason, message)
+	for _, claim := range toWarn {
+		c.cfg.Recorder.Event(claim, corev1.EventTypeWarning, eventReason, message)
 	}
-	if overflow && c.cfg.Pod != nil {
-		c.cfg.Recorder.Event(c.cfg.Pod, corev1.EventTypeWarning, reason,
+	if warnPod && c.cfg.Pod != nil {
+		c.cfg.Recorder.Event(c.cfg.Pod, corev1.EventTypeWarning, eventReason,
 			fmt.Sprintf("%d PVCs are waiting for CSI driver %q, and only the first %d of them have an event. %s",
 				len(waiting), c.cfg.Driver, maxClaims, message))
 	}
@@ -110,33 +111,35 @@ func (c *Controller) check(ctx context.Context) {
 		"driver", c.cfg.Driver, "since", since, "claims", len(waiting))
 }
 
-// recorded remembers which events were recorded during one absence of the driver. The zero value
+// absence remembers which events were recorded during one absence of the driver. The zero value
 // stands for a connected driver.
-type recorded struct {
+type absence struct {
 	// since is when the driver was disconnected, or the zero time if it is connected.
-	since  time.Time
-	claims map[types.UID]bool
-	// overflow is set once next has reported that more than maxClaims claims are waiting.
-	overflow bool
+	since        time.Time
+	warnedClaims map[types.UID]bool
+	// overflowReported is set once selectUnwarned has reported more than maxClaims waiting claims.
+	overflowReported bool
 }
 
-// next returns the waiting claims that get an event now. During one absence of the driver, each
-// claim gets one, up to maxClaims in total. overflow is true the first time that more than
-// maxClaims wait. since is when the driver was disconnected, and a new value starts a new absence.
-func (r *recorded) next(
+// selectUnwarned returns the waiting claims that get an event now, and remembers them as warned.
+// During one absence of the driver, each claim gets one event, and at most maxClaims claims get
+// one. overflow is true the first time that more than maxClaims claims are waiting.
+func (a *absence) selectUnwarned(
 	since time.Time, waiting []*corev1.PersistentVolumeClaim,
 ) (claims []*corev1.PersistentVolumeClaim, overflow bool) {
-	if r.claims == nil || !since.Equal(r.since) {
-		*r = recorded{since: since, claims: map[types.UID]bool{}}
+	// A different time of disconnection means that a new absence has begun.
+	if a.warnedClaims == nil || !since.Equal(a.since) {
+		*a = absence{since: since, warnedClaims: map[types.UID]bool{}}
 	}
+
 	for _, claim := range waiting {
-		if len(r.claims) < maxClaims && !r.claims[claim.UID] {
-			r.claims[claim.UID] = true
+		if len(a.warnedClaims) < maxClaims && !a.warnedClaims[claim.UID] {
+			a.warnedClaims[claim.UID] = true
 			claims = append(claims, claim)
 		}
 	}
 
-	overflow = len(waiting) > maxClaims && !r.overflow
-	r.overflow = r.overflow || overflow
+	overflow = len(waiting) > maxClaims && !a.overflowReported
+	a.overflowReported = a.overflowReported || overflow
 	return claims, overflow
 }

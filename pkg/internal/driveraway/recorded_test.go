@@ -42,9 +42,9 @@ func TestEachClaimHasOneEvent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var r recorded
+			var r absence
 			for i, l := range looks {
-				claims, overflow := r.next(l.since, waiting(l.waiting))
+				claims, overflow := r.selectUnwarned(l.since, waiting(l.waiting))
 				if len(claims) != l.claims || overflow != l.overflow {
 					t.Errorf("look %d: %d claims, overflow %v, want %d and %v", i, len(claims), overflow, l.claims, l.overflow)
 				}

@@ -29,8 +29,8 @@ func Seed(seed uint64) (restore func()) {
 	return func() { seeded.Store(nil) }
 }
 
-// Around returns a random delay from shortest to longest, inclusive. After Disable it returns exact
-// instead, unless Seed is in effect.
+// Around returns a random delay from shortest to longest, inclusive. If a test has called Disable,
+// Around returns the argument exact instead, unless Seed is in effect.
 func Around(exact, shortest, longest time.Duration) time.Duration {
 	if disabled.Load() && seeded.Load() == nil {
 		return exact

@@ -60,20 +60,20 @@ type Controller struct {
 	mu sync.Mutex
 	// running is true during Run. At other times, the event handlers record nothing.
 	running bool
-	// told has the last message that was recorded for each object that has mistakes.
-	told map[types.UID]string
+	// lastWarning has the last message that was recorded for each object that has mistakes.
+	lastWarning map[types.UID]string
 }
 
 // New returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
-	c := &Controller{cfg: cfg, classChanged: make(chan struct{}, 1), told: map[types.UID]string{}}
+	c := &Controller{cfg: cfg, classChanged: make(chan struct{}, 1), lastWarning: map[types.UID]string{}}
 	_, errClasses := cfg.Cache.OnClass(c.onClass)
 	_, errClaims := cfg.Cache.OnClaimChange(c.onClaim)
 	return c, errors.Join(errClasses, errClaims)
 }
 
-// Run records events until stop ends. It may be called again after it has returned.
-func (c *Controller) Run(stop, _ context.Context) error {
+// Run records events until stopCtx ends. It may be called again after it has returned.
+func (c *Controller) Run(stopCtx, _ context.Context) error {
 	c.setRunning(true)
 	defer c.setRunning(false)
 
@@ -82,21 +82,22 @@ func (c *Controller) Run(stop, _ context.Context) error {
 		c.onClaim(nil, claim)
 	}
 
+	// Check all classes now and after each change, each time after a random delay of up to Spread.
 	for {
 		select {
-		case <-stop.Done():
+		case <-stopCtx.Done():
 			return nil
 		case <-time.After(jitter.Around(0, 0, c.cfg.Spread)):
 		}
 
 		for _, class := range c.cfg.Cache.Classes() {
 			if c.cfg.Settings.Serves(class.Provisioner) {
-				c.warnOnce(class, retention.ClassMistakes(class, &c.cfg.Settings.DeleteDelay))
+				c.updateWarning(class, retention.ClassMistakes(class, &c.cfg.Settings.DeleteDelay))
 			}
 		}
 
 		select {
-		case <-stop.Done():
+		case <-stopCtx.Done():
 			return nil
 		case <-c.classChanged:
 		}
@@ -109,42 +110,45 @@ func (c *Controller) setRunning(running bool) {
 	c.running = running
 }
 
+// onClass and onClaim are informer handlers. old is nil for an addition, and the other argument is
+// nil for a deletion.
 func (c *Controller) onClass(old, class *storagev1.StorageClass) {
 	if old != nil && (class == nil || class.UID != old.UID) {
-		c.warnOnce(old, nil) // Forget the old object.
+		c.updateWarning(old, nil) // The old class is gone, so forget its Warning.
 	}
+
 	select {
 	case c.classChanged <- struct{}{}:
-	default:
+	default: // A check has been requested already.
 	}
 }
 
 func (c *Controller) onClaim(old, claim *corev1.PersistentVolumeClaim) {
 	isPending := claim != nil && claim.Spec.VolumeName == ""
 	if old != nil && (!isPending || claim.UID != old.UID) {
-		c.warnOnce(old, nil) // Forget the old object.
+		c.updateWarning(old, nil) // The old claim is gone or has a volume, so forget its Warning.
 	}
 
 	if !isPending || !c.cfg.Settings.Serves(volume.Provisioner(claim)) {
 		return
 	}
 	if c.cfg.Node == "" || c.cfg.Node == volume.SelectedNode(claim) {
-		c.warnOnce(claim, retention.ClaimMistakes(claim, c.cfg.Cache.Class(volume.ClassName(claim))))
+		c.updateWarning(claim, retention.ClaimMistakes(claim, c.cfg.Cache.Class(volume.ClassName(claim))))
 	}
 }
 
-// warnOnce records a Warning with the mistakes of an object, unless its last Warning said the same.
-// If there are no mistakes, it forgets the object.
-func (c *Controller) warnOnce(object events.Object, mistakes []string) {
+// updateWarning records a Warning with the mistakes of an object, unless its last Warning said the
+// same. If there are no mistakes, it forgets the object.
+func (c *Controller) updateWarning(object events.Object, mistakes []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if len(mistakes) == 0 {
-		delete(c.told, object.GetUID())
+		delete(c.lastWarning, object.GetUID())
 		return
 	}
-	if message := summarize(mistakes); c.running && c.told[object.GetUID()] != message {
-		c.told[object.GetUID()] = message
+	if message := summarize(mistakes); c.running && c.lastWarning[object.GetUID()] != message {
+		c.lastWarning[object.GetUID()] = message
 		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, Reason, "Check the settings: %s", message)
 	}
 }

@@ -67,7 +67,7 @@ func TestLeaderTellsEachOfItsObjectsOnce(t *testing.T) {
 		c.onClaim(claim, claims.Label(wellknown.AnnRebind, "false").Obj())
 		wantEvents("after another mistake", 3)
 		c.onClaim(claim, claims.Bound("pv").Obj())
-		if _, remembered := c.told[claim.UID]; remembered {
+		if _, remembered := c.lastWarning[claim.UID]; remembered {
 			t.Error("a bound claim stays in memory")
 		}
 	})
