@@ -77,7 +77,8 @@ func (r *Reader) cachedFacts(
 	return facts
 }
 
-// readTopology sets facts.Requirement. For a clone, it must be called after readSource.
+// readTopology sets facts.Requirement. For a clone, it considers the node affinity of the source
+// volume only if readSource was called first.
 func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, where provisioning.Placement) {
 	if r.Topologies == nil || facts.TranslateErr != nil {
 		return

@@ -30,7 +30,7 @@ func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.Facts
 // LocateSource returns where the claim's data source is, and whether this node can reach it. It is
 // for --node-deployment, where each node runs a sidecar, and the sidecars compete for a claim. An
 // error says why the location is not known yet. The source of a clone is read from the API server
-// only if it isn't cached, so the node that has the source sends no request.
+// only if the caches can't tell where it is, so the node that has the source sends no request.
 func (r *Reader) LocateSource(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (provisioning.SourcePlace, error) {

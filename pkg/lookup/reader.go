@@ -141,7 +141,8 @@ func getPV(ctx context.Context, client kubernetes.Interface, name string) (*core
 }
 
 // claimUIDIndex is implemented by a Cache that can find a PersistentVolume by the UID of its claim.
-// That works even if the --volume-name-* flags have changed since. See Settings.HasEarlierName.
+// The index needs to hold only the PersistentVolumes that were named under earlier values of the
+// --volume-name-* flags. See Settings.HasEarlierName.
 type claimUIDIndex interface {
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume
 }

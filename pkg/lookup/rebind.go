@@ -38,7 +38,7 @@ func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.
 
 // NamesakeNames returns the names of the claim's possible namesakes, perhaps with duplicates. After
 // a start or a change of leader, the cache may lack the last writes of the previous process. Until
-// the cache has caught up, the names also come from a list from the API server.
+// the cache has caught up, the names also come from one list request, which all callers share.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
 	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 )
 
 // deletionIndexes is implemented by a Cache that has the indexes for the guards, which are the
-// checks that decide whether a volume may be deleted. Two volumes share data if they have the same
-// handle or the same directory, such as an NFS path. Deleting one of them can then erase the other.
+// checks that decide whether a volume may be deleted. Two volumes can share data if they have the
+// same handle or the same directory, such as an NFS path. Deleting one can then erase the other.
 type deletionIndexes interface {
 	PVsByPath(path string) []*corev1.PersistentVolume
 	ReleasedPVsByPath(path string) []*corev1.PersistentVolume

@@ -124,7 +124,8 @@ func (r *Reader) CheckDetached(pv *corev1.PersistentVolume) error {
 }
 
 // CheckDetachedLive is like CheckDetached. After a start or a change of leader, the cache may lack
-// recent VolumeAttachments. Until it has caught up, a list from the API server is checked too.
+// recent VolumeAttachments. Until the cache has caught up, CheckDetachedLive also checks the result
+// of one list request, which all callers share.
 func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVolume) error {
 	if err := r.CheckDetached(pv); err != nil {
 		return err

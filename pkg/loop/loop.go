@@ -266,8 +266,8 @@ type observerKey struct{}
 func ObserveCall(ctx context.Context, err error) { observeCall(ctx, err, false) }
 
 // ObserveTypicalCall is like ObserveCall, for a call whose result says something about its whole
-// class. When a typical call succeeds for a new key, the storage may have recovered. The loop then
-// wakes a key whose own typical call has failed.
+// class. When a typical call succeeds for a new key, the storage may have recovered. The loop may
+// then wake a key whose own typical call has failed.
 func ObserveTypicalCall(ctx context.Context, err error) { observeCall(ctx, err, true) }
 
 func observeCall(ctx context.Context, err error, isTypical bool) {

@@ -8,8 +8,8 @@ import (
 
 // When the first driver call for a new key succeeds, the storage system may have been repaired. To
 // find out, the loop may wake a failing key of the same StorageClass, which means retrying the key
-// before its backoff ends. It wakes one key for each cause of failure. Such a retry is called a
-// probe, and is unrelated to CSI's Probe call.
+// before its backoff ends. It wakes at most one key for each cause of failure. Such a retry is
+// called a probe, and is unrelated to CSI's Probe call.
 
 // minProbeGain is the waiting time that a probe must save. A smaller gain isn't worth a call.
 const minProbeGain = 30 * time.Second

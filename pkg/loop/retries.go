@@ -98,7 +98,8 @@ type storageState[K comparable] struct {
 	isStalled bool
 	// sleeping holds the keys that can be woken, by the cause of their failure.
 	sleeping map[cause]*fifo[K]
-	// wantsProbe is true for a cause if a new key has failed with it since the last probe.
+	// wantsProbe says for each cause whether to wake a key as a probe. offerProbe sets an entry to
+	// true, and chooseProbes resets the entry when it has chosen a key.
 	wantsProbe map[cause]bool
 	probeCount int
 }

@@ -52,9 +52,10 @@ type Config struct {
 // Bounds shortens these values and makes them valid UTF-8, because the metrics library panics on
 // invalid UTF-8. It is safe for concurrent use.
 //
-// A pair of labels is unknown if its class doesn't exist, or its source is neither a snapshot nor a
-// claim. An unknown pair has its own series only while an object uses it. At most maxUnknown pairs
-// get such a series, and the rest are counted as "(other)".
+// A pair of labels is unknown if it names a class that doesn't exist, or a source that is neither a
+// snapshot nor a claim. Empty values count as known. An unknown pair has its own series only while
+// an object uses it. At most maxUnknown pairs get such a series, and the rest are counted as
+// "(other)".
 type Bounds struct {
 	cfg Config
 

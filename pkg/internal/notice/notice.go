@@ -50,9 +50,9 @@ func ParseReport(message string) (Report, bool) {
 	return Report{Reason: match[1], Volume: match[2], Driver: match[3], Text: match[4]}, true
 }
 
-// Failure returns the event message for a claim whose provisioning fails after the claim was
-// deleted. The event is also recorded on the Lease that tracks the work. The message names the
-// volume, because a Lease is reused for other volumes, and their events stay on it.
+// Failure returns the message for an event on the Lease that tracks a claim's provisioning. If the
+// claim was deleted, its failures are recorded on that Lease too. The message names the volume,
+// because a Lease is reused for other volumes, and their events stay on it.
 func Failure(volume, cause string) string { return "Cannot finish volume " + volume + ": " + cause }
 
 // ParseFailure returns the cause in a message that Failure has produced for the volume. found is

@@ -75,7 +75,7 @@ func Offers(class *storagev1.StorageClass, pv *corev1.PersistentVolume) bool {
 	return Enabled(class) && !Excluded(pv) && !DeletionBegun(pv)
 }
 
-// DeletionBegun reports whether pv has the annotation that is written just before DeleteVolume is
+// DeletionBegun reports whether pv has the annotation which says that DeleteVolume may have been
 // called; see MarkPatch. The annotation holds the UID from claimRef. If the UIDs differ, it doesn't
 // count, because an administrator has given the volume to another claim since.
 func DeletionBegun(pv *corev1.PersistentVolume) bool {

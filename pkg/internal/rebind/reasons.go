@@ -61,7 +61,8 @@ func (f Facts) reasonAgainst(v Volume) Reason {
 	case Excluded(pv):
 		return VolumeOptsOut
 	case !v.isRetained() && v.Delay.Duration == 0 && v.Delay.Err == nil && !DeletionBegun(pv):
-		// Nothing keeps this volume. An invalid delay would keep it until the value is corrected.
+		// The volume has neither Retain nor a delay. An invalid delay counts as a delay, because it
+		// keeps the volume until the value is corrected.
 		return Unprotected
 	case wantsEarlierVolume && DeletionBegun(pv):
 		return BeingDeleted
