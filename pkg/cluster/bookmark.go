@@ -43,9 +43,10 @@ func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 		"resource", c.name, "lastChange", lastChange, "err", err)
 }
 
-// trustUntilNextChange lets a cache that has reached lastChange count as caught up, and blocks until
-// the resource changes again. The next change takes a working cache past target. A cache whose watch
-// is stuck would miss that change, so lastChange must not count any longer.
+// trustUntilNextChange lets a cache that has reached lastChange count as caught up while the call
+// lasts. It blocks until the resource changes again, its watch ends, or regularBookmarkLimit has
+// passed. The next change takes a working cache past target. A cache whose watch is stuck would miss
+// that change, so lastChange must not count any longer.
 func (c *Cache) trustUntilNextChange(ctx context.Context, target, lastChange string) error {
 	ctx, cancel := context.WithTimeout(ctx, regularBookmarkLimit)
 	defer cancel()

@@ -61,7 +61,8 @@ func (i *Informers) StartFromWatchCache() {
 // That is possible with leader election, or after a list from the API server's watch cache.
 func (i *Informers) mayBeStale(c *Cache) bool { return !i.noStandby || c.listedAnyVersion.Load() }
 
-// readTarget reads the resource version that the cache must reach, and retries until ctx ends.
+// readTarget reads and records the resource version that the cache must reach. It retries a failed
+// read until ctx ends.
 func (c *Cache) readTarget(ctx context.Context) {
 	_ = wait.PollUntilContextCancel(ctx, catchUpRetry, true, func(ctx context.Context) (bool, error) {
 		if c.isIgnored() {
@@ -107,8 +108,8 @@ type catchUp struct {
 	// target is empty until it has been read from the API server.
 	target string
 	done   bool
-	// lastChange is the version of the last change to the resource, so a cache need not get any
-	// further. It is empty unless that version is known and is below the target.
+	// lastChange is a version below the target, after which the resource is known not to have
+	// changed. A cache need not get any further. lastChange is empty if no such version is known.
 	lastChange string
 	// wasAhead means that the cache may hold objects from before a restore of etcd. Having the last
 	// change then doesn't prove that the cache is complete.

@@ -54,8 +54,8 @@ type Clients struct {
 	Operations kubernetes.Interface
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
-	// BeforeSave rereads a PVC before its PV is saved, if the volume may contain older files. On
-	// Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
+	// BeforeSave rereads a PVC before its PV is saved, mainly if the volume may contain older files.
+	// On Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
 	// they would wait behind failing deletions.
 	BeforeSave kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
@@ -135,7 +135,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 	}
 
 	// The clients share these connections, and differ in the middleware that decides which requests
-	// wait (see priority.go). A late renewal of the leader Lease pauses all other requests, and
+	// wait (see priority.go). A late renewal of the leader Lease can pause all other requests, and
 	// events wait during a burst of writes for claims.
 	var leaderLease renewalPriority
 	yielding := intercept(mainConn, leaderLease.yield)

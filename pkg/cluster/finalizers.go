@@ -94,8 +94,8 @@ func (f *PVFinalizers) Refusal() error {
 func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) error {
 	if f.access.Refusal(verbPatch) == nil {
 		err := PatchPVFinalizer(ctx, client, p)
-		// After a 403, Observe sends an access review. If that review grants patch, the 403 has
-		// another cause, such as a webhook, and update wouldn't help.
+		// After a 403, Observe sends an access review, unless there is a recent one. If the review
+		// grants patch, the 403 has another cause, such as a webhook, and is returned as it is.
 		if !apierrors.IsForbidden(err) || f.access.Observe(ctx, verbPatch, err) == nil {
 			return err
 		}

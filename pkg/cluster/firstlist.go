@@ -21,8 +21,8 @@ const (
 	firstListJSONBytes = 4 << 20
 )
 
-// errListedPlainly is returned to client-go's reflector when it starts a streaming list. The
-// reflector then falls back to listAll, which returns the plain list that has already been read.
+// errListedPlainly refuses the streaming list of client-go's reflector after tryPlainList has
+// succeeded. The reflector then falls back to listAll, which returns the list that has been read.
 var errListedPlainly = errors.New("a plain list has been read instead")
 
 // tryPlainList reads the first list of a cache as a plain list, stores it in c.firstList, and
@@ -39,7 +39,7 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 	defer cancel()
 	version := anyVersion
 	if c.consistentUnless != nil {
-		version = "" // This asks for a consistent list, until consistentUnless is closed.
+		version = "" // This asks for a consistent list. Closing consistentUnless cancels it.
 		go func() {
 			select {
 			case <-c.consistentUnless:
@@ -57,7 +57,7 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 		return true
 	}
 
-	// A missing permission isn't logged here. It is logged, with advice, if streaming is denied too.
+	// A missing permission isn't logged here. It is logged, with advice, if the next list is denied too.
 	if ctx.Err() == nil && !apierr.Denied(err) {
 		klog.FromContext(ctx).Info("The first list failed, trying a streaming list",
 			"resource", c.name, "reason", err.Error())

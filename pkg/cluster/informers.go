@@ -184,7 +184,7 @@ func (i *Informers) registerCaches() {
 		i.Require(c.name, ready, c.LastError)
 	}
 
-	// Startup goes on without ReferenceGrants, because only sources in other namespaces need them.
+	// Startup goes on if ReferenceGrants can't be read. Only sources in other namespaces need them.
 	if i.grants != nil {
 		i.Require(i.grants.name, i.grants.hasSyncedOrFailed, i.grants.LastError)
 	}

@@ -43,8 +43,8 @@ type listReader struct {
 	example  protobufObject
 	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
 	ignoresManagedFields func(obj any) bool
-	// canFallBack is true during the first list, which a streaming list can replace if it fails.
-	// Only then do firstListTimeout and firstListJSONBytes apply.
+	// canFallBack is true during Cache.tryPlainList, whose list a streaming list can replace if it
+	// fails. Only then do firstListTimeout and firstListJSONBytes apply.
 	canFallBack bool
 }
 

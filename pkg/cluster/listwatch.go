@@ -31,7 +31,7 @@ func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtim
 
 	c.noteCannotStream()
 	list, err := c.readList(ctx, options.ResourceVersion)
-	c.awaitAfterList(ctx, err) // This blocks if the list has failed because of an outage.
+	c.awaitAfterList(ctx, err) // This may block during an outage, or if a permission is missing.
 	return list, err
 }
 

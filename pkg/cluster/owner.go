@@ -57,7 +57,8 @@ func Owner(ctx context.Context, cfg OwnerConfig) (*metav1.OwnerReference, error)
 	walk := &ownerWalk{cfg: cfg}
 	next := metav1.OwnerReference{APIVersion: "v1", Kind: "Pod", Name: cfg.Pod}
 	for level := 0; ; level++ {
-		// A controller reference has the owner's UID, so that owner isn't read. Only the pod must be.
+		// The last owner isn't read, because the reference to it has its UID. At level 0, there is no
+		// such reference, so the pod is read.
 		if level == cfg.Level && level > 0 {
 			return ownerReference(next.APIVersion, next.Kind, next.Name, next.UID), nil
 		}

@@ -40,7 +40,7 @@ type renewalPriority struct {
 	otherRequests atomic.Int32
 }
 
-// renew sends a request of leader election. Only an update of the Lease can start or end a pause.
+// renew sends a request of leader election. Requests other than updates have no effect on a pause.
 func (p *renewalPriority) renew(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPut {
 		return next.RoundTrip(r)
@@ -142,7 +142,7 @@ type claimPriority struct {
 
 // send sends a request of the Core or Operations client. Only creates and updates get priority,
 // because a new claim waits until its Lease and its PersistentVolume are written. Deleting a volume
-// uses only get, patch and delete.
+// normally uses get, patch and delete.
 func (p *claimPriority) send(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	if r.Method != http.MethodPost && r.Method != http.MethodPut {
 		return next.RoundTrip(r)

@@ -114,7 +114,7 @@ func (s *shortClaim) sourceKey() string {
 	return s.extra.sourceKey
 }
 
-// shape returns the claimShape that the claim shares with all claims that have equal fields.
+// shape returns the claimShape of a claim. Claims that have equal fields usually share one.
 func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
 	annotation := func(key string) string {
 		if value, ok := claim.Annotations[key]; ok {

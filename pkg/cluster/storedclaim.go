@@ -44,8 +44,9 @@ func ignoresManagedFields(obj any) bool {
 	return !isClaim || isProvisioned(claim) || claim.Annotations[wellknown.AnnSelectedNode] == ""
 }
 
-// isProvisioned reports whether a claim is Bound and needs no more work. A pre-release of this program
-// set a provisioning-in-progress annotation and finalizer, and either one must still be removed.
+// isProvisioned reports whether a claim is Bound, and has neither the provisioning-in-progress
+// annotation nor the finalizer of that name. A pre-release of this program set both, and a claim
+// that still has one of them must have it removed.
 func isProvisioned(claim *corev1.PersistentVolumeClaim) bool {
 	_, annotated := claim.Annotations[wellknown.AnnProvisioningInProgress]
 	return claim.Spec.VolumeName != "" && claim.Status.Phase == corev1.ClaimBound && !annotated &&

@@ -37,7 +37,7 @@ func Refused(err error) bool {
 }
 
 // Denied reports whether the API server rejects the credentials (401) or forbids the request (403).
-// If the denial lasts, an administrator must be told. Use Refused to decide whether to try again.
+// If the denial lasts, an administrator must be told. Denied doesn't say whether to try again.
 func Denied(err error) bool {
 	code, _ := statusCode(err)
 	return code == http.StatusUnauthorized || code == http.StatusForbidden

@@ -68,8 +68,8 @@ func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 		return true
 	}
 
-	// A PV that isn't simply in use is stored on every node. Any node may add or remove its
-	// finalizer, or clean up a released PV whose own node is gone.
+	// Every node stores this driver's PV if it isn't Bound, is being deleted, or needs a change of its
+	// finalizer. Any node may change a finalizer, or clean up a released PV whose own node is gone.
 	isInUse := pv.Status.Phase == corev1.VolumeBound && pv.DeletionTimestamp == nil
 	if !isInUse || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		return true
@@ -112,10 +112,10 @@ func (s *Scope) NeedsClaim(claim *corev1.PersistentVolumeClaim) bool {
 		return true
 	}
 
-	// The PVC is also stored if it belongs to a local PV, or is the source of a clone on this node.
-	// That saves requests and waiting time. The result depends on which object has arrived first, so
-	// no check before a deletion may rely on it alone. The deleter relies on one case, though: a PVC
-	// is stored if it is created while a cached local PV names it.
+	// The PVC is also stored if it names a local PV, if a local PV names it, or if it is the source
+	// of a clone on this node. That saves requests and waiting time. The result depends on which
+	// object has arrived first, so no check before a deletion may rely on it alone. The deleter relies
+	// on one case, though: a PVC is stored if it is created while a cached local PV names it.
 	name := types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}
 	hasLocalPV := s.isLocal(s.caches.PV(claim.Spec.VolumeName)) || slices.ContainsFunc(s.caches.PVsNaming(name), s.isLocal)
 	return hasLocalPV ||

@@ -21,7 +21,8 @@ import (
 // Rebinder extends deleter.Creations, the deleter's view of the provisioner, for rebinding. That
 // feature gives a recreated claim the volume of an earlier claim with the same name.
 type Rebinder interface {
-	// Circumstances returns what the provisioner knows about a claim that may get an earlier volume.
+	// Circumstances returns what the provisioner knows about a pending claim that may get an earlier
+	// claim's volume.
 	Circumstances(claim types.UID) rebind.Circumstances
 }
 

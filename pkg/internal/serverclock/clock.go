@@ -1,7 +1,7 @@
 // Package serverclock follows the API server's clock. A delete delay, which postpones DeleteVolume
-// after a PV is released, counts from a timestamp that the API server wrote. If a node's clock is
-// ahead, the sidecar would delete volumes early. If a workstation's clock is wrong, the kubectl
-// plugin would misjudge Leases and deadlines.
+// after a PV is released, counts from a timestamp that the API server wrote. Without this package,
+// the sidecar would delete volumes early on a node whose clock is ahead, and the kubectl plugin would
+// misjudge Leases and deadlines on a workstation whose clock is wrong.
 package serverclock
 
 import (
