@@ -49,6 +49,7 @@ type Calls struct {
 	LastInvalid bool
 
 	// mayRunSince is when the sidecar last saw a call end that may still be running in the driver.
+	// After a restart or a panic, it is when the sidecar resumed the operation.
 	mayRunSince time.Time
 	// driverIdle reports that the last answer showed that the driver is not working on the volume.
 	driverIdle bool
@@ -73,9 +74,9 @@ func (c Calls) after(call Call, now time.Time) Calls {
 	return c
 }
 
-// settledBy reports whether the last call shows that repeating the request is pointless. That call
-// must have got a final error, and must have begun after the earlier calls had time to end. An error
-// about credentials doesn't count, because it says nothing about the volume.
+// settledBy reports whether the error of the last call is conclusive enough to end an orphaned
+// operation. The error must be final, and the call must have begun after the earlier calls had time
+// to end. An error about credentials doesn't count, because it says nothing about the volume.
 func (c Calls) settledBy(last Call, spacing time.Duration) bool {
 	aboutVolume := last.Code != codes.Unauthenticated && last.Code != codes.PermissionDenied
 	return c.LastFinal && aboutVolume && c.Wait(last.Start, spacing) == 0

@@ -18,8 +18,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-// errTooSmall means that the driver returned a volume with less than the requested capacity. Unlike
-// other unusable volumes, such a volume may have to be kept (see Plan.MayBeImported).
+// errTooSmall means that the driver returned a volume with less than the requested capacity. This
+// defect has its own error, because it can indicate an imported volume (see Plan.MayBeImported).
 var errTooSmall = errors.New("less than requested capacity")
 
 // NewPV builds the PersistentVolume from the driver's response to the plan's CreateVolume request.
@@ -131,7 +131,8 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 		pv.Spec.PersistentVolumeReclaimPolicy = *plan.Class.ReclaimPolicy
 	}
 	if policy := plan.Class.ReclaimPolicy; policy == nil || *policy == corev1.PersistentVolumeReclaimDelete {
-		// The finalizer keeps the PersistentVolume until its volume is deleted.
+		// The finalizer keeps the PersistentVolume until its volume is deleted. With any other
+		// reclaim policy, the finalizer would only have to be removed again.
 		pv.Finalizers = []string{wellknown.FinalizerPV}
 	}
 	if plan.VACName != "" {

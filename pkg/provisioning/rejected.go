@@ -12,7 +12,7 @@ import (
 // claim) is reopened with a new request. The operation remembers the rejected PersistentVolume, so
 // that it can try to save it again if the driver refuses the new request.
 //
-// A rejectedPV exists only in memory. The zero value means that no PersistentVolume was rejected.
+// A rejectedPV exists only in memory. The zero value means that there is nothing to return to.
 type rejectedPV struct {
 	plan   *Plan
 	pv     *corev1.PersistentVolume
@@ -35,8 +35,8 @@ func (s Unsaved) reopen() (State, []Action) {
 // shouldReturnToRejected reports whether the failed call shows that saving the rejected PersistentVolume
 // is the only way left to give the claim a volume, or to get that volume deleted.
 func (op Operation) shouldReturnToRejected(in Failed, spacing time.Duration) bool {
-	// Wait until no earlier call can be running. Such a call could create a second volume, which
-	// only a repeated request would reveal.
+	// There must be a rejected PersistentVolume, and the earlier calls must have had time to end. A
+	// call that is still running could create a second volume, which only a retry would reveal.
 	if op.rejected.pv == nil || !op.Calls.settledBy(*in.Call, spacing) {
 		return false
 	}

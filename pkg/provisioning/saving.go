@@ -40,8 +40,9 @@ func (i Instance) Owns(pv *corev1.PersistentVolume) bool {
 
 // EndsOperation reports whether pv makes further CreateVolume calls for the claim unnecessary. pv is
 // the PersistentVolume with the name of the requested volume. Its claimRef does not matter, because
-// tools move volumes between claims. However, if pv is being deleted without its volume, a waiting
-// claim still needs a new PersistentVolume. pv and claim are nil if they do not exist.
+// tools move volumes between claims. However, if pv has the reclaim policy Delete and is being deleted
+// without its volume, a waiting claim still needs a new PersistentVolume. pv and claim are nil if
+// they do not exist.
 func (i Instance) EndsOperation(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim) bool {
 	return i.Owns(pv) && (IsOrphaned(claim) || !needsReplacement(pv))
 }
@@ -56,7 +57,8 @@ func (i Instance) CompareExisting(pv, existing *corev1.PersistentVolume, orphane
 	sameClaim := i.Settings.IsVolumeOf(existing, pv.Spec.ClaimRef.UID, "", i.Translator) // "" matches any handle.
 	isTerminating := existing.DeletionTimestamp != nil
 
-	// An in-tree source may not preserve the driver's handle, so the same claim implies the same volume.
+	// An in-tree source may not preserve the driver's handle. With such a source, two
+	// PersistentVolumes of the same claim are assumed to have the same volume.
 	isInTree := existing.Spec.CSI == nil || pv.Spec.CSI == nil
 	sameVolume := existingHandle == handle || (sameClaim && isInTree)
 

@@ -29,7 +29,7 @@ type Volume struct {
 	// Delayed reports that PV is released, and is waiting for its delete delay to end.
 	Delayed bool
 	// Directory is where the data is stored, such as a path on an NFS server. lookup.Reader.VolumeOf
-	// takes it from PV. A volume that is still being created has the directory of its request.
+	// takes it from PV. Until PV exists, it comes from the request or the unsaved PersistentVolume.
 	Directory directory.Directory
 }
 
@@ -42,11 +42,13 @@ func (v Volume) SharesData(other Volume) bool {
 }
 
 // CheckUnused returns an error if deleting toDelete could erase data that one of the other volumes
-// needs. others may include unrelated volumes. The controllers call CheckUnused before they delete a
-// volume that has no PersistentVolume.
+// needs. others may include unrelated volumes. CheckUnused must pass before DeleteVolume is called
+// for a volume that has no PersistentVolume.
 //
 // ErrVolumeInUse means that the data certainly belongs to another volume, so toDelete must be kept.
 // Any other error means that the deletion must wait, and can be tried again later.
+//
+// The controllers don't call this for a volume with a PersistentVolume. For that, see RetainedError.
 func CheckUnused(toDelete Volume, others []Volume) (waitErr error) {
 	if toDelete.PV != nil {
 		// A volume with a PersistentVolume has other rules, which are kept for the deprecated API.

@@ -127,7 +127,7 @@ func (m Machine) endOrphan(op Operation, err error) (State, []Action) {
 }
 
 // failedWithoutVolume handles a failure after which no call is running and no volume needs to be
-// tracked. plan is nil if no operation has begun.
+// tracked. Either no volume exists, or it is kept on purpose. plan is nil if no operation has begun.
 func (m Machine) failedWithoutVolume(in Failed, plan *Plan, now time.Time) (State, []Action) {
 	var actions []Action
 	node := volume.SelectedNode(in.Claim)

@@ -201,8 +201,8 @@ func (m Machine) resumeRecovered(in Recovered, now time.Time) (State, []Action) 
 	// If the driver has responded to every call with an error, as it does during an outage of its
 	// backend, the restore from a snapshot probably starts only with the next call. The snapshotter
 	// may have restarted too, and may be about to delete the snapshot. Some drivers no longer find a
-	// volume once its snapshot is gone. So if the operation is orphaned and no claim is waiting, the
-	// next call is delayed until the snapshotter has had time to act.
+	// volume once its snapshot is gone. No claim is waiting for an orphaned operation, so its next
+	// call is delayed to give the snapshotter time to act.
 	respondedToAll := in.Progress.Open && !in.Progress.CutOff
 	if respondedToAll && in.Plan.Request.GetVolumeContentSource().GetSnapshot() != nil {
 		op.orphanNotBefore = delayEnds
@@ -224,7 +224,7 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 		return m.abandon(s.Operation, ReportExpired, cause)
 	}
 	if in.Standing == WaitingForNode {
-		// No call is sent until the claim has a node that this process serves.
+		// No call is sent while the claim waits for a node that this process serves.
 		s.BusySince = time.Time{}
 		return s, []Action{Requeue{Delay: DelayExactly, After: m.RetryMax}}
 	}

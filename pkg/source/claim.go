@@ -62,6 +62,7 @@ func CheckClone(facts CloneFacts) (Content, error) {
 
 // validateClone returns an error if the clone is not possible. Don't reorder the checks: each relies
 // on the earlier ones, and the order decides which error users see if several checks fail.
+// Users are familiar with this order.
 func validateClone(facts CloneFacts) error {
 	sourceClaim := facts.Source
 	requestedBytes := inBytes(facts.Claim.Spec.Resources.Requests.Storage())
@@ -87,7 +88,7 @@ func validateClone(facts CloneFacts) error {
 		return fmt.Errorf("the requested PVC (%s) storageclass cannot be empty: spec.storageClassName is not set",
 			facts.Claim.Name)
 
-	// The clone must request at least as much storage as its source.
+	// Without --grow-to-source-size, the clone must request at least as much storage as its source.
 	case !facts.GrowToSourceSize && requestedBytes < inBytes(sourceClaim.Spec.Resources.Requests.Storage()):
 		return fmt.Errorf(
 			"new PVC request must be greater than or equal in size to the specified PVC data source, requested %d but source is %d: %s",

@@ -68,6 +68,7 @@ func CheckSnapshot(facts SnapshotFacts) (Content, error) {
 
 // validateRestore returns an error if the restore is not possible. Don't reorder the checks: each
 // relies on the earlier ones, and the order decides which error users see if several checks fail.
+// Users are familiar with this order.
 func validateRestore(facts SnapshotFacts) error {
 	snapshot := facts.Snapshot
 	switch {

@@ -176,7 +176,7 @@ func DeletionClass(pv *corev1.PersistentVolume) string {
 // DeletionSecret returns the Secret for DeleteVolume, or nil if there is none. The annotations of pv
 // normally record the Secret. Without them, the parameters of the StorageClass name it. class is the
 // StorageClass that DeletionClass names, translated to CSI, and claim is the claim in the claimRef
-// of pv. Both are nil if they do not exist.
+// of pv. Each of the two is nil if it does not exist.
 //
 // If the class or the claimRef is needed but missing, ref is nil and note says what is missing. An
 // error means that the parameters of the class cannot be resolved, and is not classified with an

@@ -111,7 +111,8 @@ type SecretRefs struct {
 }
 
 // ResolveSecrets returns the Secrets that the parameters of a StorageClass name. The Secrets need
-// not exist. It stops at the first error, which is not classified with an outcome.Outcome.
+// not exist. It resolves them in the order of the fields of SecretRefs, and stops at the first error.
+// That error is not classified with an outcome.Outcome.
 func ResolveSecrets(parameters map[string]string, names secret.Names) (SecretRefs, error) {
 	var refs SecretRefs
 	for _, field := range []struct {

@@ -154,7 +154,7 @@ func TestEverySecretHasReservedParameters(t *testing.T) {
 
 	for field, value := range reflect.ValueOf(refs).Fields() {
 		if value.IsNil() {
-			t.Errorf("SecretRefs.%s is missing from reserved or from ResolveSecrets", field.Name)
+			t.Errorf("SecretRefs.%s is missing from knownReservedKeys or from ResolveSecrets", field.Name)
 		}
 	}
 	if fields := reflect.TypeFor[SecretRefs]().NumField(); len(parameters) != 2*fields {
