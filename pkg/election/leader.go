@@ -93,7 +93,7 @@ type Leader struct {
 	renewedAt time.Time
 	// changed is closed and replaced at each renewal, and when the Lease is lost.
 	changed chan struct{}
-	// earlierHolders is set by each attempt to acquire the Lease.
+	// earlierHolders is set by each attempt that finds the Lease available, before its write.
 	earlierHolders predecessors
 }
 
@@ -141,7 +141,8 @@ func (l *Leader) Healthy() error {
 	return nil
 }
 
-// Ready returns an error in three cases. A later outage of the API server isn't one of them.
+// Ready returns an error in the following three cases. Once the API server has answered, an outage
+// doesn't affect readiness.
 //
 //   - The API server hasn't answered an attempt to acquire the Lease yet.
 //   - It has refused all of this process's requests for the Lease so far.

@@ -72,7 +72,8 @@ func (c *leaseClient) request(ctx context.Context, verb string,
 	}
 
 	if apierrors.IsNotFound(err) && verb != "create" {
-		// A missing Lease isn't a failure. Nor is it a success, because a create may still be refused.
+		// A missing Lease isn't logged as a failure. Nor does it count as a success for readiness,
+		// because a create may still be refused.
 		return nil, err
 	}
 	err = c.withRemedy(err)

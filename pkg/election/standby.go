@@ -167,16 +167,16 @@ func (s *standby) logHolder(ctx context.Context, observed observation) {
 }
 
 // awaitChance returns when the Lease is free or expired, when it must be read again, or when ctx
-// ends. attemptedVersion is the version of the Lease from before the last attempt to acquire it, and
+// ends. versionBeforeAttempt is the version of the Lease before the last attempt to acquire it, and
 // attemptFailed reports whether that attempt ended with an error.
 //
 // Returning too early is safe. tryAcquire reads the Lease again and writes it with its resource
 // version, so only one contender wins.
-func (s *standby) awaitChance(ctx context.Context, attemptedVersion string, attemptFailed bool) {
+func (s *standby) awaitChance(ctx context.Context, versionBeforeAttempt string, attemptFailed bool) {
 	retryTimer := time.After(wait.Jitter(s.cfg.RetryPeriod, 1.2))
 	for {
 		observed := s.observer.get()
-		if !observed.heldByOther && (observed.version != attemptedVersion || observed.seen && !attemptFailed) {
+		if !observed.heldByOther && (observed.version != versionBeforeAttempt || observed.seen && !attemptFailed) {
 			// The Lease is free or deleted, or its holder is this process or a dead predecessor.
 			// After a failed attempt, only a new version counts, or the attempts would spin.
 			return
@@ -185,7 +185,8 @@ func (s *standby) awaitChance(ctx context.Context, attemptedVersion string, atte
 
 		var retry, expired <-chan time.Time
 		if attemptFailed || !observed.watched {
-			// Retry a failed attempt after a pause. Without a watch, poll the Lease at the same rate.
+			// Retry a failed attempt after a pause. Without a watch, nothing reports a release, so
+			// poll the Lease at the same rate.
 			retry = retryTimer
 		}
 		if observed.heldByOther && !attemptFailed {

@@ -56,7 +56,7 @@ func (l *Leader) Run(ctx context.Context, work func(stopCtx, callsCtx context.Co
 	defer cancel()
 
 	for l.standby.awaitTurn(ctx) {
-		attemptedVersion := l.standby.observer.get().version
+		versionBeforeAttempt := l.standby.observer.get().version
 		lease, err := l.tryAcquire(acquireCtx)
 		if err == nil || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) {
 			l.answered.Store(true)
@@ -65,7 +65,7 @@ func (l *Leader) Run(ctx context.Context, work func(stopCtx, callsCtx context.Co
 			stopWatch()
 			return l.lead(ctx, lease, work)
 		}
-		l.standby.awaitChance(ctx, attemptedVersion, err != nil /* attemptFailed */)
+		l.standby.awaitChance(ctx, versionBeforeAttempt, err != nil /* attemptFailed */)
 	}
 	return nil
 }

@@ -101,7 +101,8 @@ func (c *Config) withTakeover(op Operation, lease *coordinationv1.Lease, now tim
 	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
 	switch {
 	case status.CutOff:
-		// A call was cut off, or its result wasn't saved. The time is unknown, so CutOffAt stays now.
+		// A call was cut off, or its result wasn't saved. The time is unknown, so assume the latest
+		// possible time, which is now.
 	case holderOf(lease) == "" && status.LeftBy != "":
 		// The holder shut down gracefully, when none of its calls was running.
 		op.Takeover.CutOffAt = time.Time{}
@@ -142,8 +143,8 @@ func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation
 func (c *Config) mayTakeOver(lease *coordinationv1.Lease, now, firstSeen time.Time) bool {
 	holder := holderOf(lease)
 	if c.Exclusive || holder == "" || holder == c.Identity || (c.SamePod != nil && c.SamePod(holder)) {
-		// No other live process holds the Lease. A leader (Exclusive) can rely on that, because the
-		// calls of its predecessor ended before the leader Lease became free.
+		// There is no other holder to wait for. A leader (Exclusive) doesn't have to wait, because
+		// the calls of its predecessor ended before the leader Lease became free.
 		return true
 	}
 	if lease.Spec.LeaseDurationSeconds == nil || lease.Spec.RenewTime == nil {

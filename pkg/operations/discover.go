@@ -170,7 +170,7 @@ func (s *Store) applySearch(logger klog.Logger, leases map[int]*coordinationv1.L
 			known = &slot{number: number, answeredAt: start}
 			s.slots[number] = known
 		case known.inFlight, known.answeredAt.After(start), known.foreign == nil && !known.isFree():
-			// This process has sent a request for the Lease during the search, or is using the Lease.
+			// A request for the Lease was in flight during the search, or this process uses the Lease.
 			// The search result may be out of date, and could bring back a record that was cleared.
 			continue
 		}

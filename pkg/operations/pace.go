@@ -79,7 +79,8 @@ func (p *pace) noteAnswer(sentAt, now time.Time, err error) {
 		p.limit = max(p.limit/2, fewRequests)
 		p.shrunkAt = now
 	case !slow && err == nil && len(p.queue) > 0:
-		// Each quick success adds one, so a full round of them doubles the limit.
+		// While other requests are queued, each quick success raises the limit by one. A full round
+		// of quick successes therefore doubles the limit.
 		p.limit = min(p.limit+1, manyRequests)
 	}
 }

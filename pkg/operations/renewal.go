@@ -36,9 +36,9 @@ func (s *Store) planRenewal(e *entry, now time.Time) time.Duration {
 	// Plan this renewal after the one that was planned last. But operations that have ended leave
 	// their reserved times unused, so wait no longer than it takes to renew all remaining records.
 	round := time.Duration(min(len(s.entries), len(s.slots), maxLeases)) * renewalSpacing
-	untilTurn := s.lastRenewalAt.Add(renewalSpacing).Sub(now)
+	untilTurn := s.lastPlannedRenewal.Add(renewalSpacing).Sub(now)
 	wait := max(renewEvery, min(untilTurn, round))
-	s.lastRenewalAt = now.Add(wait)
+	s.lastPlannedRenewal = now.Add(wait)
 	return wait
 }
 

@@ -233,7 +233,7 @@ func (s *Store) handleFailure(req request, err error) {
 	slot.failure.retryAt = later(slot.failure.retryAt, sharedOutage.retryAt)
 
 	if apierr.Refused(err) {
-		// Only a refusal proves that the record wasn't written. After a timeout or a 5xx response,
+		// A refusal proves that this request wrote nothing. After a timeout or a 5xx response,
 		// the record stays in possibleRecords, so that Retain and VolumeEnded wait for it.
 		slot.possibleRecords = req.recordsBeforeRequest
 		// An earlier create may have succeeded without a response. Admission can refuse this create
@@ -291,13 +291,14 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 	}
 
 	// Another process has taken the Lease. If this process had written its operation to the Lease,
-	// that operation is lost. An operation that it hadn't written yet only has to leave the slot.
+	// that operation is lost. An unwritten operation leaves the slot, and can usually get another.
 	s.stopOperation(slot, Lost)
 	unwritten := slot.entry
 	detach(slot)
 	s.observe(logger, slot, lease)
 	if other := slot.foreign; other != nil && other.op != nil {
-		// The other process has just written the Lease, so it is alive, and may be the next leader.
+		// The other process has just written the Lease and may be the next leader, so assume that
+		// it is alive.
 		other.state = leaseHeld
 		if unwritten != nil && unwritten.state == Waiting && unwritten.claim == other.op.Claim.UID {
 			unwritten.state = Lost // The other process was the first to record this same claim.
@@ -306,7 +307,8 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 }
 
 // stopOperation handles a record that somebody else has removed or taken over. If the slot's
-// operation was already in the Lease, the operation gets the given state and leaves the slot.
+// operation was already in the Lease, the operation gets the given state and leaves the slot. The
+// caller must hold mu.
 func (s *Store) stopOperation(slot *slot, state State) {
 	slot.finished = nil
 	if e := slot.entry; e != nil && e.isInLease() {

@@ -175,12 +175,12 @@ func (s slots) choose(claim types.UID, now time.Time) *slot {
 	for _, slot := range s {
 		switch {
 		case !slot.isAvailable(now):
-			// The Lease is in use, doesn't exist, or its last request has failed.
+			// The Lease is in use or doesn't exist, or its last request is running or has failed.
 		case slot.mayContain(claim):
 			return slot
 		case best == nil ||
 			cmp.Or(len(best.possibleRecords)-len(slot.possibleRecords), slot.number-best.number) < 0:
-			// This slot may have more records than the best so far, or as many and a lower number.
+			// Prefer the slot with more possible records, and then the one with the lower number.
 			best = slot
 		}
 	}

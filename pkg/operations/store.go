@@ -201,8 +201,8 @@ type store struct {
 
 	// pace limits the concurrent requests, and tracks whether writes are too slow to wait for.
 	pace pace
-	// lastRenewalAt is the time for which planRenewal has most recently planned a renewal.
-	lastRenewalAt time.Time
+	// lastPlannedRenewal is the time for which planRenewal has most recently planned a renewal.
+	lastPlannedRenewal time.Time
 
 	// released is set by Release.
 	released bool
@@ -261,7 +261,8 @@ func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
 }
 
 // put stores op in the entry of its claim. isFirstCall means that op is about to make its first
-// CreateVolume call. In that case, an existing operation of the claim is kept, and added is false.
+// CreateVolume call. Such an op doesn't replace an existing operation of the claim. added is true
+// if isFirstCall is set and the claim had no operation yet.
 func (s *Store) put(op Operation, isFirstCall bool) (e *entry, added bool) {
 	op.Driver = s.cfg.Driver
 	op.Node = s.cfg.Node
@@ -381,7 +382,8 @@ func (s *Store) assignSlot(e *entry, now time.Time) (*outage, error) {
 		// claim, that record must be adopted, because a new operation could request a second volume.
 		return &s.discovery.failure, nil
 	case s.writeOutage.isPersistent(now):
-		// A new record could be neither renewed nor cleared, so a later process would replay it.
+		// Updates are refused or keep failing. A new record could be neither renewed nor cleared, so
+		// a later process would replay it.
 		return &s.writeOutage, nil
 	}
 
@@ -525,7 +527,7 @@ func (s *Store) Withdraw(claim types.UID) {
 	}
 }
 
-// end removes the operation from the Store, and frees its Lease. If holdUntil is in the future and
+// end removes the operation from the Store and from its slot. If holdUntil is in the future and
 // the record may have been written, the record stays until then. The caller must hold mu.
 func (s *Store) end(e *entry, holdUntil time.Time) {
 	delete(s.entries, e.claim)
@@ -554,14 +556,18 @@ func detach(slot *slot) {
 }
 
 // VolumeSaved tells the Store that the named volume has a PersistentVolume. Any operation that
-// another process has recorded for the volume is therefore complete, and the Store clears its record.
+// another process has recorded for the volume is therefore complete. The Store clears the record of
+// that operation, unless the record still delays the deletion of the volume.
 func (s *Store) VolumeSaved(name string) {
 	s.mu.Lock()
 	defer s.unlock()
 
 	// The next search may find more such records, when the PersistentVolume may already be gone. So
-	// remember the name if a search is expected to succeed. A leader doesn't need the name, because
-	// it takes over all records in its first search.
+	// remember the name, unless no search is needed or the API server refuses the searches.
+	//
+	// A leader (Exclusive) has no use for the name. Its first search ignores the saved names, because
+	// all records then count as abandoned (see observe). After that search, no other process adds
+	// records while this one leads, and the loop below handles the records that are already known.
 	if !s.cfg.Exclusive && s.needsSearch() && !apierr.Refused(s.discovery.failure.err) {
 		s.discovery.savedVolumes[name] = time.Now()
 	}
