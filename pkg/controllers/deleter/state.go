@@ -36,7 +36,8 @@ type state struct {
 
 // releaseState is the part of the state that is reset when the PV is released again.
 type releaseState struct {
-	// seen only makes the state non-empty. Empty states aren't stored, and each released PV needs one.
+	// seen is set at the release, only to make the state non-empty. Empty states aren't stored, and
+	// the controller finds the released PVs by their states.
 	seen bool
 	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
 	keptFor *guard.Twin

@@ -68,7 +68,7 @@ func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.Persist
 	ctx, cancel := loop.UntilStop(ctx, removalGrace)
 	defer cancel()
 
-	c.deletions.Idle(pv.UID) // No new PVC needs to wait for a deletion of this volume.
+	c.deletions.Idle(pv.UID) // This tells the provisioner that no DeleteVolume call is coming.
 	if err := c.removePV(ctx, pv, judged.facts.Volume.PV.ResourceVersion); err != nil {
 		return c.handleVolumeError(ctx, pv,
 			fmt.Errorf("the volume is kept, and the PersistentVolume cannot be removed yet: %w", err))

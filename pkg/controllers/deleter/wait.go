@@ -43,7 +43,7 @@ func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume
 	status := gaugeStatusOfWait(judged.Verdict, inDelay)
 	next := c.requeueForWait(pv, judged)
 	// When the delete delay of a class changes, its PVs are queued, except those that are backing
-	// off. A PV that waits for a delay must see that change, so it never counts as backing off.
+	// off. A PV with the verdict AwaitDelay must see that change, so it doesn't count as backing off.
 	backingOff := next == loop.Requeue() && judged.Action != guard.AwaitDelay
 
 	c.states.update(pv.UID, pv.Name, func(s *state) {
@@ -125,8 +125,9 @@ func (c *Controller) hasChangedInCache(uid types.UID, judgedTwins []*guard.Twin)
 	})
 }
 
-// reportWait says in an event and in the log what the deletion waits for. It repeats a message only
-// as a reminder that somebody has to repair the cause, and it queues pv again for the next reminder.
+// reportWait says in an event and in the log what the deletion waits for. It doesn't repeat the
+// last message, except as a reminder that somebody has to repair the cause. For such a cause, it
+// also queues pv for the next reminder.
 func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) {
 	verdict := judged.Verdict
 	if verdict.InOwnDelay() && judged.facts.Postponement > 0 {

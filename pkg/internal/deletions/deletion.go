@@ -38,7 +38,7 @@ const (
 	// repeating means that a call got no answer, and that the deleter will repeat it. Claims wait for the
 	// repeat even after settlesAt, because a backoff or a slow API server can delay it that long.
 	repeating
-	// settling means that no repeat is expected. Claims wait until the last unanswered call has settled.
+	// settling means that claims wait until the last unanswered call has settled, and not for a repeat.
 	settling
 )
 

@@ -52,8 +52,9 @@ type Directory struct {
 }
 
 // Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory
-// itself. A setting that the handle doesn't confirm ranks lower, because the NFS and SMB drivers ignore
-// it. It still ranks above 0, because another driver may have the setting elsewhere in its handles.
+// itself. A setting that the handle doesn't confirm ranks below each confirmed one, because the NFS
+// and SMB drivers ignore it. It still ranks above 0, because another driver may have the setting
+// elsewhere in its handles.
 func (d Directory) Keeps() int {
 	switch {
 	case d.Retains && d.Confirmed:
@@ -87,7 +88,8 @@ func (d Directory) MayErase(other Directory) bool {
 	return d.Known && mayBeSameHost && d.samePath(other)
 }
 
-// Erases reports whether DeleteVolume for a volume in d certainly erases the other directory.
+// Erases reports whether DeleteVolume for a volume in d acts on the other directory, even if it only
+// archives or retains it. Unlike MayErase, it leaves out the doubtful cases.
 func (d Directory) Erases(other Directory) bool {
 	return d.Known && d.Family != AccessPoint && d.Same(other)
 }

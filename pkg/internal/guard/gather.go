@@ -34,7 +34,8 @@ type Objects struct {
 	// Upcoming is like Sharing, for volumes that have no PV yet. It and the following fields are
 	// optional.
 	Upcoming func(v provisioning.Volume) []provisioning.Volume
-	// Complete adds the facts that no Kubernetes object shows. It is called for the volume and each twin.
+	// Complete adds the facts that no Kubernetes object shows. It is called for the volume, and for
+	// each twin that has a PV other than a hand-written NFS PV.
 	Complete func(f *Facts)
 	// Circumstances returns what the provisioner knows about a pending PVC.
 	Circumstances func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances

@@ -100,8 +100,8 @@ func (f *Facts) compareStay(a, b *Twin) int {
 }
 
 // compareDeletionOrder orders volumes that are deletable at the same time. The greatest goes last,
-// and deletes the directory. That must be the volume whose onDelete setting keeps the most. Any
-// other would erase files that were to be archived or retained.
+// and deletes the directory. That must be the volume whose onDelete setting keeps the most. A volume
+// that keeps less would erase files that were to be archived or retained.
 func compareDeletionOrder(a, b provisioning.Volume) int {
 	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
@@ -215,8 +215,8 @@ func (f *Facts) mayTakeOver(twin *Twin) bool {
 }
 
 // noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. These twins block
-// only a volume that has had a delete delay. Without a delay, the volume is deleted no later than
-// external-provisioner would delete it, so there is no new risk.
+// only a volume that has had a delete delay. They don't block a volume without a delay, because
+// external-provisioner would delete that volume just as soon.
 func noDoubtfulTwin(f *Facts) Verdict {
 	twin := f.longestStaying(doubtful, func(twin *Twin) bool { return !twin.isDeletable() && !twin.vanishing })
 	if twin == nil || !f.HadDelay() {

@@ -18,7 +18,7 @@ import (
 )
 
 // Apply patches the PersistentVolume with that name, and returns the result. The error is a Conflict
-// if the PersistentVolume has changed since the patch was built.
+// if the PersistentVolume has changed since the version from which the patch was built.
 func Apply(
 	ctx context.Context, client kubernetes.Interface, name string, patch rebind.Patch,
 ) (pv *corev1.PersistentVolume, err error) {

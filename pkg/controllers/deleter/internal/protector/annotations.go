@@ -18,8 +18,8 @@ import (
 )
 
 // A delete delay keeps a released volume for a while. It is copied from the StorageClass to an
-// annotation on each PersistentVolume (PV), because a Helm chart removes the PVCs and the class
-// together. Until the annotation is written, this process keeps it in memory.
+// annotation on each PersistentVolume (PV), so that it outlasts the class. A Helm chart, for example,
+// removes PVCs and class together. Until the annotation is written, this process keeps it in memory.
 
 // annotations are the values that still have to be written to a PV. An empty one needs no write.
 type annotations struct {
@@ -74,8 +74,8 @@ func missingAnnotations(
 		}
 	}
 
-	// Only a volume with a delay needs this annotation, and the class shows it only for a
-	// provisioned one.
+	// Only a volume with a delay needs the directory annotation. The directory is derived from the
+	// class, which is right only for a provisioned volume.
 	hasDelay := settings.DeleteDelay > 0 || isLonger(onPV, "") || isLonger(missing.delay, "") // "" is no delay.
 	_, provisioned := pv.Annotations[wellknown.AnnProvisionedBy]
 	if hasDelay && provisioned && pv.Annotations[wellknown.AnnDirectory] == "" {

@@ -39,8 +39,8 @@ func (p *Protector) announceDelay(
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })
 
 	// An earlier process may have announced this delay, unless the delay restarts with each process
-	// (FromSeen). A release older than eventTTL gets no event either, because each restart would
-	// otherwise cost a request for every waiting volume.
+	// (FromSeen). If this process has found the PV released for longer than eventTTL, the PV gets no
+	// event at all. Each restart would otherwise cost a request for every waiting volume.
 	if stateBefore.foundReleased && stateBefore.announced == "" && !deleteDelay.FromSeen {
 		released := p.ReleasedAt(pv).Add(p.postponement(pv, time.Now())) // This is by the local clock.
 		if stateBefore.releaseSeen.Sub(released) > eventTTL || p.earlierEvents.lookUp(ctx, p.background, pv.UID, event) {

@@ -61,7 +61,8 @@ func (p *Protector) correctedNow(pv *corev1.PersistentVolume) time.Time {
 	return now.Add(-p.postponement(pv, now))
 }
 
-// ReleasedAt returns when pv was released or, if its status doesn't say, when the release was seen.
+// ReleasedAt returns when pv was released. If its status doesn't say, it returns when this process
+// saw the release.
 func (p *Protector) ReleasedAt(pv *corev1.PersistentVolume) time.Time {
 	if at := pv.Status.LastPhaseTransitionTime; !at.IsZero() {
 		return at.Time

@@ -84,9 +84,9 @@ func (p *Protector) changeFinalizer(
 	return loop.Done(), nil
 }
 
-// checkRecordCleared reports whether pv may lose its finalizer, and tells the user if that takes
-// long. A Lease may still record the CreateVolume call for pv. A PV that was changed to Retain must
-// outlive that record, because a later process would recreate the PV from it with the policy Delete.
+// checkRecordCleared returns false if pv must keep its finalizer because a Lease may still record its
+// CreateVolume call. A PV that was changed to Retain must outlive that record, because a later process
+// would recreate the PV from it with the policy Delete. If pv stays Terminating, an event says why.
 func (p *Protector) checkRecordCleared(logger klog.Logger, pv *corev1.PersistentVolume) bool {
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true

@@ -19,7 +19,8 @@ type delayHistory struct {
 	byClass map[string]seenDelays
 }
 
-// seenDelays are the distinct values that classes of one name have had, oldest first. It is read-only.
+// seenDelays are the distinct values that classes of one name have had. The value that was seen
+// most recently is last. The slice is read-only.
 type seenDelays []seenDelay
 
 type seenDelay struct {

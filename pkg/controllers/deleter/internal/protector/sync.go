@@ -125,8 +125,8 @@ func (p *Protector) protectDelayed(
 	return next
 }
 
-// removeStaleOptOut removes an annotation that keeps a recreated PVC from getting the PV back. If that
-// opt-out was copied from an earlier PVC, it no longer applies once the PV has been bound again.
+// removeStaleOptOut removes an opt-out that was copied from an earlier PVC, once the PV has been
+// bound again. An opt-out is an annotation that keeps a recreated PVC from getting the PV back.
 func (p *Protector) removeStaleOptOut(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	patch, isStale := rebind.StaleOptOutPatch(pv)
 	if !isStale || p.reader.OnOtherNode(pv) {

@@ -19,8 +19,8 @@ import (
 func (p *Protector) OnPV(oldPV, newPV *corev1.PersistentVolume) {
 	if oldPV != nil {
 		hasNewDelay := oldPV.Annotations[wellknown.AnnDeleteDelay] != newPV.Annotations[wellknown.AnnDeleteDelay]
-		// This process sees the delay change, or may be seeing the release. Either way, the delay
-		// isn't left over from an older version of the sidecar.
+		// This process sees the delay change, or may be seeing the release. Either way, no older
+		// version of the sidecar has kept the volume because of this delay.
 		if hasNewDelay || oldPV.Status.Phase != corev1.VolumeReleased {
 			p.confirmDelay(newPV)
 		}
