@@ -121,8 +121,8 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 	case sourceElsewhere:
 		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
 	case sourceDeclined:
-		// All nodes move back by one rank. The first rank stays free for the source's node, in case it
-		// was a different node that gave the claim back.
+		// The nodes without the source move back by one rank. The first rank stays free for the
+		// source's node, in case it was a different node that gave the claim back.
 		if isRanked := usual.Of != 0; isRanked {
 			return 0, Order{Place: usual.Place + 1, Of: usual.Of + 1}
 		}
@@ -148,7 +148,8 @@ func (s search) isTakenBySource(now time.Time) bool {
 	return !priorityHasBegun || now.Sub(since) < SourcePriority-priorityMargin
 }
 
-// recordsEvents reports whether a node of this rank records events. If ranks are unknown, all do.
+// recordsEvents reports whether a node of this rank records the events about why a claim waits for its
+// source. If the ranks are unknown, all nodes record them.
 func recordsEvents(usual Order) bool { return usual.Place < reportingNodes }
 
 func hasSource(claim *corev1.PersistentVolumeClaim) bool {

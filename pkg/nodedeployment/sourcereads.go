@@ -14,8 +14,8 @@ import (
 
 // With --node-deployment, a node's caches lack the PVs of other nodes, so most nodes would have to ask
 // the API server where the source of a clone is. The source's own node nearly always takes the clone,
-// so the other nodes put off that request. A node's rank is its place in the order in which nodes try
-// to take the claim; see Order.
+// so all but the first-ranked nodes put off that request. A node's rank is its place in the order in
+// which nodes try to take the claim; see Order.
 
 const (
 	// readStep is how much longer a node waits between reads than the node ranked before it.

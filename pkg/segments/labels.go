@@ -49,7 +49,7 @@ func (x *Index) ReadLabelsWith(client metadata.Interface) *Index {
 }
 
 // Reaches reports whether the node can access a volume with the given node affinity. It returns an
-// error if the node's labels can't be read.
+// error if the node doesn't exist, or if its labels can't be read.
 func (x *Index) Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error) {
 	member, err := x.readMemberWithLabels(ctx, node, topology.AffinityKeys(affinity))
 	if err == nil && !member.NodeExists {

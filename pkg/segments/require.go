@@ -28,7 +28,7 @@ func (x *Index) Require(ctx context.Context, req topology.Request) (*csi.Topolog
 	if req.SelectedNode != "" {
 		selected, err = x.readMember(ctx, req.SelectedNode)
 		// The allowedTopologies of the class may name labels that the index doesn't keep yet. Those
-		// labels matter only if the driver has topology keys on the node, or a hint stands in for them.
+		// labels matter only if the driver has topology keys on the node, or if there is a hint.
 		if keys := req.LabelKeys(selected.Keys); err == nil && len(keys) > 0 &&
 			(len(selected.Keys) > 0 || req.Hint != nil) {
 			selected, err = x.readMemberWithLabels(ctx, req.SelectedNode, keys)
@@ -88,7 +88,8 @@ func (x *Index) facts(req topology.Request, selected topology.Member) (topology.
 		}
 		facts = hinted
 	} else if len(req.LabelKeys(selected.Keys)) > 0 {
-		// allowedTopologies name other labels of the node. A hint was checked when it was recorded.
+		// allowedTopologies name labels beyond the driver's keys, so check the node's labels. The branch
+		// above needs no such check, because a hint was checked when it was recorded.
 		if err := selected.CheckAllowed(req.SelectedNode, req.AllowedTopologies); err != nil {
 			return topology.Facts{}, err
 		}

@@ -140,7 +140,7 @@ func listerWatcher[L runtime.Object](x *Index, resource string, client reader[L]
 			var loggedAt time.Time
 			outage.AwaitAccess(ctx, err, client.List, func(err error) {
 				record(err)
-				// The reflector logs the error only after this wait, which may last indefinitely.
+				// The reflector logs the error only after this wait, which may last until an admin acts.
 				if time.Since(loggedAt) >= listErrorInterval {
 					loggedAt = time.Now()
 					klog.FromContext(ctx).Error(err, "List failed, retrying", "resource", resource)

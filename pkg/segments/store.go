@@ -10,7 +10,7 @@ import (
 
 // objectStore is the store into which a client-go reflector writes Nodes or CSINodes. Instead of
 // keeping the objects, it copies their topology to the index's table. All function fields except trim
-// are called with the index locked. If a function panics for an object, that object is skipped.
+// are called with the index locked. If set panics for an object, that object is skipped.
 type objectStore[T metav1.Object] struct {
 	index *Index
 	// set adds or updates an object in the table.

@@ -241,8 +241,8 @@ func (t *table) project(keys []string, selected func(labels topology.Segment) bo
 func (t *table) keyless() bool { return len(t.sets) == 0 && t.segments[topology.Segment{}] > 0 }
 
 // refreshTerms returns the Terms of a cached list, after recomputing them if the list is outdated. If
-// a term was added or removed, the result is a new object, because requests still hold the old one.
-// The two objects share their common terms.
+// no term was added or removed, the result is the same object as before. After any such change it is a
+// new object, because requests still hold the old one. The two objects share their common terms.
 func (t *table) refreshTerms(list *termList, countNodes func() map[topology.Segment]int) *topology.Terms {
 	if list.terms != nil && list.version == t.version {
 		return list.terms

@@ -70,7 +70,8 @@ func affinityMatcher(affinity *corev1.VolumeNodeAffinity, node string) func(labe
 }
 
 // nearFirst reorders the terms of a CreateVolume request, so that the terms from which a volume with
-// the affinity is accessible come first. nodeLabels returns the labels of all nodes, and may be nil.
+// the affinity is accessible come first. nodeLabels returns the labels of the driver's nodes, and may
+// be nil.
 func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeLabels func() []Segment) []*csi.Topology {
 	reaches := affinityMatcher(affinity, "")
 	if sorted, found := toFront(terms, reaches); found || nodeLabels == nil {

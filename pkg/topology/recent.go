@@ -40,8 +40,8 @@ func (r *recent[K, V]) get(key K, same func(a, b K) bool, create func() (V, erro
 	}
 	r.results = slices.Insert(r.results, 0, found)
 
-	// Evict the oldest results if there are more than maxRecent, or if their shares exceed the
-	// capacity. The latest result is kept however large it is.
+	// Evict the least recently used results if there are more than maxRecent, or if their shares
+	// exceed the capacity. The latest result is kept however large it is.
 	total := 0.0
 	for i, known := range r.results {
 		if total += known.value.share(); i == maxRecent || i > 0 && total > 1 {

@@ -24,7 +24,8 @@ const (
 	// warnAfter is how long a failure to publish capacity must last before the StorageClass gets a
 	// Warning event, if the error is of a kind that is usually temporary.
 	warnAfter = 30 * time.Second
-	// warnAgainAfter is how often the Warning is renewed, because events expire after an hour.
+	// warnAgainAfter is how often the Warning is renewed while the failures last. It must be renewed,
+	// because events expire after an hour.
 	warnAgainAfter = 30 * time.Minute
 )
 

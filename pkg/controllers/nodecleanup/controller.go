@@ -42,7 +42,7 @@ type Cache interface {
 }
 
 // releasedPV is a PersistentVolume that is to be deleted. Only the sidecars on the nodes that its node
-// affinity selects can delete it.
+// affinity selects can delete its volume.
 type releasedPV struct {
 	pv *corev1.PersistentVolume
 	// seen is when the controller first saw that the PersistentVolume is to be deleted.

@@ -17,8 +17,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Package guard has the checks that keep a PersistentVolume from being deleted too early, such as the
-// delete delay and the absence of VolumeAttachments. This file applies them to the PVs of lost nodes.
+// The checks in package guard keep a PersistentVolume from being deleted too early. Some of them also
+// apply to the PVs of lost nodes, such as the delete delay and the absence of VolumeAttachments. This
+// file runs those checks.
 
 // classCache is a Cache that has StorageClasses.
 type classCache interface {

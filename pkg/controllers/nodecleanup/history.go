@@ -43,7 +43,8 @@ type history struct {
 func (h *history) record(state nodeState, err error, now time.Time, interval time.Duration) time.Duration {
 	switch {
 	case err != nil:
-		// The node may have been back during so many failures, so the grace period starts over.
+		// After many failed reads the grace period starts over, because the node may have been back
+		// in the meantime.
 		if h.failedReads++; h.failedReads > maxFailedReads {
 			h.state = serving
 			h.since = time.Time{}

@@ -61,8 +61,9 @@ type nodeQuery struct {
 	fields string
 }
 
-// queriesFor returns the queries that find the nodes of a volume, one for each term of its node
-// affinity. It returns an error if the affinity cannot be expressed as selectors.
+// queriesFor returns the queries that find the nodes of a volume. There is one for each term of its
+// node affinity, and one for the node that provisioned it, if that node is known. It returns an error
+// if the affinity cannot be expressed as selectors.
 func queriesFor(pv *corev1.PersistentVolume, driver string) ([]nodeQuery, error) {
 	var queries []nodeQuery
 	for i, term := range affinityTerms(pv) {

@@ -63,7 +63,7 @@ func released() *fixture.PVBuilder {
 	return fixture.PV("pv").ProvisionedBy(testDriver).Phase(corev1.VolumeReleased)
 }
 
-func TestNeedsNode(t *testing.T) {
+func TestAwaitsDeletionOnNode(t *testing.T) {
 	t.Parallel()
 	here := affinity(in("host", "h"))
 	for name, tc := range map[string]struct {
@@ -90,7 +90,7 @@ func TestNeedsNode(t *testing.T) {
 			pv := tc.pv.Obj()
 			pv.Spec.NodeAffinity = tc.affinity
 			if got := awaitsDeletionOnNode(pv, testNames); got != tc.want {
-				t.Errorf("needsNode %v, want %v", got, tc.want)
+				t.Errorf("awaitsDeletionOnNode %v, want %v", got, tc.want)
 			}
 		})
 	}

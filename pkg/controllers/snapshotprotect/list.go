@@ -23,8 +23,7 @@ const acceptMetadata = runtime.ContentTypeProtobuf + ";as=PartialObjectMetadataL
 // eachSnapshot calls visit with the metadata of each snapshot, which may be slightly out of date.
 //
 // The list comes from the API server's watch cache, because decoding custom resources from etcd is
-// expensive. The watch cache doesn't split a list into pages, so the response is decoded as it
-// arrives.
+// expensive. A list with resourceVersion=0 has no pages, so the response is decoded as it arrives.
 func eachSnapshot(ctx context.Context, snapshots snapclientset.Interface, visit func(*metav1.ObjectMeta)) error {
 	client, _ := snapshots.SnapshotV1().RESTClient().(*rest.RESTClient)
 	if client == nil { // A fake clientset has only the typed methods.
