@@ -57,7 +57,8 @@ type task struct {
 }
 
 // newHolder returns this process's identity for Leases. It also tries to take a lock within the pod.
-// Any process that held that lock earlier has exited, so its Leases can be taken over at once.
+// If it gets the lock, any process that held the lock earlier has exited, so the Leases of that
+// process can be taken over at once.
 func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
 	if simulation := host.Simulated(ctx); simulation != nil {
 		return simulation.Holder // A test simulates this process.

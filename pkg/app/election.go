@@ -27,7 +27,7 @@ func (b *builder) prepareElection(ctx context.Context) (*election.Leader, error)
 		return nil, err
 	}
 
-	// The first lists may be stale, because a new leader's caches catch up anyway (see runAsLeader).
+	// Stale first lists are acceptable, because a new leader's caches catch up (see runAsLeader).
 	b.informers.StartFromWatchCache()
 	leader.ReadAhead(ctx)
 	return leader, nil

@@ -87,7 +87,8 @@ func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (
 // maxListSize limits a response to ListVolumes. A driver without paging returns all volumes at once.
 const maxListSize = 256 << 20
 
-// ListVolumes calls the driver without asking Config.MayCall. It returns errors as CreateVolume does.
+// ListVolumes calls the driver with Config.Timeout, and doesn't ask Config.MayCall. It returns errors
+// as CreateVolume does.
 func (d *Driver) ListVolumes(ctx context.Context, req *csi.ListVolumesRequest) (*csi.ListVolumesResponse, error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
@@ -130,7 +131,8 @@ func (d *Driver) awaitCall(ctx context.Context) bool {
 	return d.cfg.AwaitCall != nil && d.cfg.AwaitCall(ctx) == nil
 }
 
-// sendWhenAllowed waits for Config.AwaitCall, and then starts the timeout and sends the call.
+// sendWhenAllowed is like send, but first waits for Config.AwaitCall. The timeout begins after that
+// wait. If Config.MayCall has refused the call for good, the call is not sent.
 func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
 	rpc func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
 ) (R, error) {
@@ -159,8 +161,8 @@ func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
 		}, req)
 }
 
-// call invokes rpc with a timeout, and returns errors as CreateVolume describes. To classify an
-// error, it records in progress how far the call has got.
+// call invokes rpc with a timeout, and returns errors as CreateVolume describes. The argument
+// progress records how far the call has got, which is needed to classify an error.
 func call[Q, R any](ctx context.Context, progress *exchange, limit timeout, rpc method[Q, R], req Q) (R, error) {
 	callCtx, cancel := context.WithTimeout(ctx, limit.duration)
 	defer cancel()

@@ -95,7 +95,8 @@ func (d *Driver) establish(ctx context.Context, reporter *waitReporter) (*link, 
 
 // unlessRetriable returns err, or nil if another attempt to connect may succeed. A lost connection
 // is always retriable. A temporary gRPC error is retriable only during a reconnection, because the
-// driver has then just restarted.
+// driver has then just restarted. Temporary errors of Probe are an exception: probe retries them
+// itself, even on the first connection.
 func unlessRetriable(err error, isReconnect bool) error {
 	if errors.Is(err, errRestarted) || isReconnect && isTemporary(err) {
 		return nil

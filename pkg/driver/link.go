@@ -22,9 +22,9 @@ const (
 	lossGrace = 100 * time.Millisecond
 	// maxResponse is the maximum size of a response. It equals gRPC's default.
 	maxResponse = 4 << 20
-	// receiveWindow is the HTTP/2 flow control window. It must stay smaller than maxResponse. gRPC
-	// then rejects an oversized response before the response's trailers can arrive, and
-	// exchange.unreadable relies on that order.
+	// receiveWindow is the HTTP/2 flow control window. It must be smaller than maxResponse, and gRPC
+	// must not let it grow. gRPC then rejects an oversized response before the response's trailers
+	// can arrive, and exchange.unreadable relies on that order.
 	receiveWindow = 64 << 10
 )
 

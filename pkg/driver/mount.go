@@ -9,8 +9,8 @@ import (
 )
 
 // checkMount returns an error if the driver's socket can never appear at path. That happens when the
-// socket's directory is mounted from the host, and was then removed there. The container can still
-// open the removed directory, but reading it fails with ENOENT.
+// nearest existing directory above the socket is mounted from the host, and was then removed there.
+// The container can still open the removed directory, but reading it fails with ENOENT.
 func checkMount(path string) error {
 	parent := filepath.Dir(path)
 	dir, err := os.Open(parent) //nolint:gosec // The path is the driver's address.

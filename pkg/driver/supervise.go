@@ -27,7 +27,8 @@ func (d *Driver) Away() (since time.Time, why error) {
 }
 
 // Gate blocks until the driver is connected. If ctx ends first, it returns the cause. The controllers
-// call Gate before they start new work, so their workers pause while the driver is disconnected.
+// that call the driver use Gate in their loop.Config.Gate, so that they start no new work while the
+// driver is disconnected.
 func (d *Driver) Gate(ctx context.Context) error {
 	for {
 		d.mu.Lock()

@@ -68,7 +68,8 @@ func (w *waitReporter) abortedError(ctx context.Context) error {
 	return err
 }
 
-// latestReason returns why the last attempt failed, with a hint, or nil if none has failed yet.
+// latestReason returns why the last attempt failed, with a hint, or nil if none has failed yet. It
+// is safe for concurrent use.
 func (w *waitReporter) latestReason() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -42,8 +42,9 @@ type Gates struct {
 }
 
 // Resolve applies the values of --feature-gates to the defaults. It also returns notes for the log,
-// sorted by gate, about gates that are ignored or will be removed. It fails if a gate is unknown, or
-// if a retired gate, whose feature is now always on, is set to false.
+// sorted by gate, about gates that are ignored or will be removed. It fails if a retired gate, whose
+// feature is now always on, is set to false. It also fails if a gate is unknown, and the error then
+// lists the valid names.
 func Resolve(requested map[string]bool) (Gates, []string, error) {
 	var (
 		notes     []string

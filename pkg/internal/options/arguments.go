@@ -29,8 +29,8 @@ func NoArguments(command *cobra.Command, args []string) error {
 	return fmt.Errorf("unknown command %q: %s; %s --help lists the commands", args[0], remedy, command.CommandPath())
 }
 
-// Trim returns args without two kinds of arguments that cobra would reject:
-//   - Empty arguments, which Helm charts may produce.
+// Trim prepares args for cobra. It drops two kinds of arguments:
+//   - Empty arguments, which Helm charts may produce. The empty value of a flag is kept.
 //   - A separate "true" or "false" after a boolean flag. As in external-provisioner, such a word is
 //     not the flag's value. Trim records the word in o, so that Validate can warn about it.
 func (o *Options) Trim(root *cobra.Command, args []string) []string {

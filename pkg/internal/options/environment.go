@@ -30,7 +30,8 @@ type Environment struct {
 	// AccountPod is the pod to which the service account's token is bound.
 	AccountPod process.Pod
 
-	// The sidecar interprets these standard variables for tracing itself, not through the SDK.
+	// Only tracing uses these standard variables. The sidecar interprets them, and doesn't leave that
+	// to the OpenTelemetry SDK.
 	otlpHeaders     string // OTEL_EXPORTER_OTLP_TRACES_HEADERS, else OTEL_EXPORTER_OTLP_HEADERS
 	otlpCertificate string // OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE, else OTEL_EXPORTER_OTLP_CERTIFICATE
 	traceSampler    string // OTEL_TRACES_SAMPLER

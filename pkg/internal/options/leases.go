@@ -25,7 +25,8 @@ func (o *Options) operationLeases(clients *cluster.Clients) coordinationclient.L
 }
 
 // podNamespaceLeases is the Lease client for the pod's own namespace, which is the default. With a
-// hosted control plane, the pod runs in another cluster, so the API server may lack that namespace.
+// hosted control plane, the pod may run in another cluster than the one that it serves. The API
+// server of the served cluster may then lack that namespace.
 type podNamespaceLeases struct {
 	coordinationclient.LeaseInterface
 }
