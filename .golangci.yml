@@ -311,7 +311,7 @@ linters:
         text: should start with symbol name
       # Timers, informer stores and gRPC servers call back without the context of whoever set them up.
       - linters: [contextcheck]
-        text: (Record->noteAndAllow|AddHandler->guard|Serve->Serve\$1)
+        text: (Record->noteAndAllow|AddHandler->runGuarded|Serve->Serve\$1)
       # gRPC dictates how many arguments an interceptor takes.
       - linters: [revive]
         path: ^pkg/(driver/(exchange|metrics|redact)|trace/calls)\.go$
