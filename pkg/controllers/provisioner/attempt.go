@@ -85,7 +85,7 @@ func (c *Controller) prepare(
 	// The Secret comes first, so that a claim without one doesn't block the deletion of its source.
 	secret, err := c.readSecret(ctx, plan)
 	if err != nil {
-		c.causes.AwaitSecret(plan, nil, err) // This queues the claim when the Secret appears.
+		c.causes.AwaitSecret(plan, nil, err) // This may queue the claim when the Secret appears.
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
 	} else if err = c.sources.Protect(ctx, plan, snapshot, volumeMayExist); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)

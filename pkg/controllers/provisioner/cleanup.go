@@ -168,7 +168,8 @@ func (c *Controller) deleteUnused(
 	target := c.sharing.VolumeOf(plan, leftover.Handle)
 	logger := volumeLogger(ctx, target.Name, target.Handle)
 
-	// Announce the deletion before the check, so that no CreateVolume call for the same data begins.
+	// Announce the deletion before the check. A claim that gets the same data is then either found by
+	// the check, or sees the deletion.
 	var wasSent bool
 	c.deletions.Begin(plan.Claim.UID, target)
 	defer func() { c.deletions.End(plan.Claim.UID, wasSent, err) }()
@@ -186,8 +187,8 @@ func (c *Controller) deleteUnused(
 			logger.Info("Deleted a volume that gets no PersistentVolume")
 		}
 
-		// ErrPostponed means that the call wasn't sent, because the leader lease was overdue. If
-		// calls are allowed again, the loop repeats the check and the call.
+		// ErrPostponed means that the call wasn't sent, because the leader lease was overdue or
+		// lost. If calls are allowed again, the loop repeats the check and the call.
 		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
 			wasSent = deletions.WasSent(err)
 			return true, err

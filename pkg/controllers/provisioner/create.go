@@ -141,7 +141,7 @@ func (c *Controller) createFailed(ctx context.Context, p *pass, result provision
 			// is recorded in a Lease, so the next leader can continue it.
 			return provisioning.Withdrawn{}
 		}
-		c.causes.AwaitSecret(p.operation().Plan, p.secret, nil) // A change of the Secret queues the claim.
+		c.causes.AwaitSecret(p.operation().Plan, p.secret, nil) // New data in the Secret may queue the claim.
 		in.Claim = p.claim
 		in.Deleted = claimstate.IsBoundOrDeleted(p.cachedClaim)
 		in.SecretVersion = secretVersion

@@ -31,8 +31,9 @@ func (c *Controller) noteIgnored(claim *corev1.PersistentVolumeClaim, reason pro
 // pod is gone gets no further attempt, so its failure has to expire.
 const keepAfterReschedule = 5 * time.Minute
 
-// failing tracks the claims whose last attempt has failed. They are retried when their StorageClass
-// is recreated, their Secrets are polled, and two gauges count them. It is safe for concurrent use.
+// failing tracks the claims whose last attempt has failed. The controller uses it to choose which
+// claims to retry when their StorageClass is recreated, and whose Secrets to poll. Two gauges count
+// the failing claims. It is safe for concurrent use.
 type failing struct {
 	// claim and state look up the cached claim and its provisioning state.
 	claim func(types.UID) *corev1.PersistentVolumeClaim

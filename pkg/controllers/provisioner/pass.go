@@ -39,8 +39,8 @@ type pass struct {
 	// awaitsPV means that the state is kept until the cache has the saved PersistentVolume, and
 	// that forgetSaved has scheduled the next check.
 	awaitsPV bool
-	// awaitsTurn means that the claim is in line for a call from its data source, and must stay in
-	// line.
+	// awaitsTurn means that the calls for the claim's data source are limited, and that the claim
+	// waits for its turn. The claim must then keep its place in line.
 	awaitsTurn bool
 }
 

@@ -127,7 +127,7 @@ func (c *Controller) PVExists(ctx context.Context, pv *corev1.PersistentVolume) 
 	uncertain, isUncertain := p.state.(provisioning.Uncertain)
 	unsaved, isUnsaved := p.state.(provisioning.Unsaved)
 	switch op, isRecovered := c.states.Recovered.Get(uid); {
-	case isUncertain && uncertain.Plan.VolumeName() == pv.Name: // The last call got no final answer.
+	case isUncertain && uncertain.Plan.VolumeName() == pv.Name: // An earlier call may have created the volume.
 		c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	case isUnsaved && unsaved.PV.Name == pv.Name &&
 		c.settings.IsVolumeOf(pv, uid, provisioning.CSIHandle(unsaved.PV), c.translator):

@@ -75,7 +75,7 @@ func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operatio
 	case operations.Recorded, operations.Unprotected:
 		return provisioning.Recorded{Unprotected: state == operations.Unprotected}
 	case operations.Waiting, operations.Recovered, operations.Lost, operations.Forgotten:
-		// The record isn't written yet, another process has recorded the operation, or an
+		// The record isn't written yet, another process has begun or taken over the operation, or an
 		// administrator has ended the operation. The call must not be sent in any of these cases.
 	}
 	return provisioning.Withdrawn{}

@@ -66,15 +66,15 @@ func (c *Controller) retrySave(ctx context.Context, p *pass) loop.Result {
 
 // replanIfClassChanged handles a rejected PersistentVolume whose StorageClass has changed since, because
 // the change may be the fix. It returns the input that makes the state machine send a new
-// CreateVolume request. The machine then stops retrying the PersistentVolume, so replanIfClassChanged
-// returns nil unless the new request can be built.
+// CreateVolume request. The PersistentVolume isn't retried while that request is being tried, so
+// replanIfClassChanged returns nil unless the new request can be built.
 func (c *Controller) replanIfClassChanged(ctx context.Context, p *pass, state provisioning.Unsaved) provisioning.Input {
 	class := c.reader.ServedClass(state.Plan.Class.Name)
 	if !state.Plan.ClassChanged(class) {
 		return nil
 	}
 
-	ctx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
+	ctx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
 	defer cancel()
 	claim, err := c.liveClaim(ctx, p)
 	if err != nil || provisioning.StandingOf(state.Plan, claim, class, c.node) != provisioning.Living {

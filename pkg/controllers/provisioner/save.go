@@ -36,8 +36,8 @@ func (c *Controller) savePV(ctx context.Context, p *pass) provisioning.Input {
 	return saved
 }
 
-// standingOf returns Living if the claim still needs the volume, and Orphaned if the claim is
-// deleted or bound to another volume. It may refresh p.cachedClaim.
+// standingOf returns Living if the claim still needs the volume. It returns Orphaned if the claim
+// doesn't, for example because it is deleted or bound to another volume. It may refresh p.cachedClaim.
 func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Unsaved) (provisioning.Standing, error) {
 	isOrphaned := s.IsOrphaned(p.cachedClaim)
 	if mustRereadClaim(p, s) {
@@ -48,7 +48,7 @@ func (c *Controller) standingOf(ctx context.Context, p *pass, s provisioning.Uns
 		isGone := live == nil || live.UID != p.uid
 
 		// The cache may have become newer than the live claim in the meantime. A deletion or a binding
-		// is never undone, so the claim is orphaned if either the cache or the live claim says so.
+		// is never undone, so the operation is orphaned if either the cache or the live claim says so.
 		wasCached := p.cachedClaim != nil
 		c.refreshCachedClaim(p)
 		isOrphanedInCache := wasCached && s.IsOrphaned(p.cachedClaim)

@@ -20,8 +20,8 @@ func (c *Controller) shutdownTasks(workCtx context.Context) func() []loop.Task {
 		for _, uid := range c.states.Where(c.mustFinish) {
 			state := c.states.Get(uid)
 			_, isUnsaved := state.(provisioning.Unsaved)
-			// An operation may call the driver only once during a shutdown. After that call, it
-			// gets further tasks only to save its PersistentVolume.
+			// The tasks make at most one CreateVolume call for an operation. After that call, the
+			// operation gets further tasks only if its PersistentVolume remains to be saved.
 			if _, hadCall := c.calledAtStop.Load(uid); hadLastTask[uid] || hadCall && !isUnsaved {
 				continue
 			}
@@ -44,7 +44,8 @@ func (c *Controller) mustFinish(state provisioning.State) bool {
 	}
 
 	op, _ := provisioning.OperationOf(state)
-	// An earlier call got no answer, the last call got no final error, and no node is awaited.
+	// Another call is worthwhile if some call has ended without a final answer, the last call got no
+	// final error, and the claim isn't waiting for a node.
 	isWorthACall := op.Calls.Unanswered && !op.Calls.LastFinal && op.Progress.WaitingSince.IsZero()
 	// After the loss of the leader lease or of the driver, mayCall fails, and only PVs are still saved.
 	return isWorthACall && !op.Recorded && c.mayCall() == nil

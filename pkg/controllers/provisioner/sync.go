@@ -48,8 +48,9 @@ func (c *Controller) syncClaim(ctx context.Context, uid types.UID) loop.Result {
 	})
 }
 
-// sync chooses what to do from the provisioning state of the claim. An ordinary claim is synced
-// twice. First it has no state, and gets its volume. Then it has the state Saved, and is forgotten.
+// sync chooses what to do from the provisioning state of the claim. An ordinary claim first has no
+// state, and gets its volume. When it is synced again, it has the state Saved, and is forgotten once
+// it is bound.
 func (c *Controller) sync(ctx context.Context, p *pass) loop.Result {
 	if err := c.resumeIfRecovered(ctx, p); err != nil {
 		return loop.Requeue()
@@ -107,7 +108,7 @@ func (c *Controller) provisionIfNeeded(ctx context.Context, p *pass) loop.Result
 
 	result := c.settings.Need(provisioning.Candidate{Claim: claim, Class: class, ExistingPV: existingPV})
 	// The claim may be rebound to the volume of an earlier claim with the same name, even if it can't
-	// get a new volume. Rebinding is skipped if a PersistentVolume is already reserved for the claim.
+	// get a new volume. Rebinding is skipped if the claim already has a PersistentVolume of its own.
 	awaitsOwnPV := result.Need == provisioning.NoVolumeFailed && isReservedFor(existingPV, claim)
 	if !awaitsOwnPV {
 		next, mayProvision := c.rebinder.Offer(ctx, claim, class)

@@ -55,7 +55,7 @@ func (p *Pauses) StillBlocked(
 		return false, loop.Done()
 	}
 
-	// The driver may accept the request now if it has restarted, or has just served another claim.
+	// The driver may accept the request now if it has restarted, or has just served a new claim.
 	// The workqueue wakes only a few claims to find out. If all paused claims tried, each restart
 	// would cost a call for every one of them.
 	mayBeRepaired := p.claimQueue.WokenAfterReconnect(claim.UID) || p.claimQueue.WokenAfterSuccess(claim.UID)

@@ -72,7 +72,7 @@ func (r *Rebinder) Offer(
 	if !r.decidesRebind(cachedFacts) {
 		return r.yieldToVolumeNode(cachedFacts)
 	}
-	// Don't read from the API server again while the claim is still waiting for the binder.
+	// If the cache is still trusted and shows that the claim waits for the binder, skip the API reads.
 	if decision, waits := r.memory.readingOf(claim.UID).StillWaits(cachedFacts, time.Now()); waits {
 		return r.awaitBinder(claim, decision), false
 	}

@@ -149,7 +149,8 @@ func (r *Rebinder) OnClaimDeleted(deleted *corev1.PersistentVolumeClaim) {
 	mayBeMissed := r.memory.inUse.Load() && !showsBinding
 	if r.reader.Node != "" {
 		// With --node-deployment, the cache drops the Bound PVs of other nodes, and doesn't list
-		// them again when their class begins to rebind. Only a Released PV is sure to be cached.
+		// them again when their class begins to rebind. So the cache can be relied on for this PV
+		// only if it shows the PV as Released.
 		class := r.reader.Cache.Class(volume.ClassName(deleted))
 		ofOtherDriver := class != nil && !r.reader.Settings.Serves(class.Provisioner)
 		showsRelease := showsBinding && pv.Status.Phase == corev1.VolumeReleased

@@ -28,12 +28,13 @@ const overlapRetry = time.Second
 
 // MayCreate reports whether the claim's next CreateVolume call may be sent. It returns false while
 // the driver may be deleting the claim's volume, and has the claim queued when that deletion may be
-// over. The deleter begins no new deletion of that volume, because it sees the claim's state.
+// over. Once MayCreate has returned true, the claim's state keeps the deleter from beginning to
+// delete a volume that is known to have the same data.
 func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeClaim, plan *provisioning.Plan) bool {
 	requested := claimstate.RequestedVolume(plan)
 	requested.Handle = c.states.VolumeOf(claim.UID).Handle
 
-	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
+	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
 	defer cancel()
 	deletingPV, err := c.watchDeletion(readCtx, plan, requested, c.deletions.MayInherit())
 	switch {

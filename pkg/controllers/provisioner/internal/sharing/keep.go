@@ -84,8 +84,8 @@ func (c *Checker) KeepUnusable(
 	switch fate {
 	case guard.KeepTruncated:
 		// The driver may have truncated the name and returned another claim's volume. But if an earlier
-		// call of this operation got no answer, and no PersistentVolume is known to have the volume,
-		// then that call has probably created the volume.
+		// call of this operation got no final answer, and no PersistentVolume is known to have the
+		// volume, then that call has probably created the volume.
 		if leftover.Operation.Progress.Open && !holder.certain {
 			report = c.reportKept(leftover)
 		}

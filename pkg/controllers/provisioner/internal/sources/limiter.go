@@ -50,7 +50,7 @@ func NewLimiter(parts *shared.Parts, limit int, claimQueue *loop.Loop[types.UID]
 // Release afterwards. If not, the claim waits in line, and is queued when its turn comes.
 func (l *Limiter) Acquire(ctx context.Context, claim *corev1.PersistentVolumeClaim, op provisioning.Operation) bool {
 	key := source.Key(claim)
-	// A claim whose earlier call got no answer goes ahead of the claims that haven't called yet.
+	// If an earlier call for the claim got no final answer, the claim goes ahead of the other claims.
 	if l.semaphore.tryAcquire(claim.UID, key, op.Calls.Unanswered) {
 		return true
 	}
@@ -68,8 +68,8 @@ func (l *Limiter) Release(claim types.UID, op provisioning.Operation) {
 	busyFor := time.Until(op.BusySince.Add(l.retryMax))
 	l.semaphore.release(claim, busyFor > 0)
 
-	// A busy claim stops counting only when a worker calls Release again. The claim's backoff may
-	// be longer than busyFor, so queue the claim for that moment.
+	// A busy claim doesn't stop counting by itself, so a worker must call Release again once busyFor
+	// has passed. The claim's backoff may be longer than busyFor, so queue the claim for that moment.
 	if busyFor > 0 && l.semaphore != nil && op.Plan.Source.Kind != source.None {
 		l.claimQueue.AddAfter(claim, busyFor)
 	}

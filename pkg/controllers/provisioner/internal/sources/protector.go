@@ -57,7 +57,8 @@ type Protector struct {
 
 	mu sync.Mutex
 	// toRelease has the snapshots that lose their finalizer as soon as no claim holds them. The value
-	// is the snapshot's UID, or "" if the snapshot hasn't been read and may belong to another driver.
+	// is the snapshot's UID from a plan. It is "" if the snapshot hasn't been read, and so may belong
+	// to another driver.
 	toRelease map[types.NamespacedName]types.UID
 }
 
