@@ -48,7 +48,8 @@ func Component(driver, hostname string) string { return events.Component(driver,
 // PVsByClaimName returns the PersistentVolumes whose claimRef has this namespace and name, with any
 // UID, and whose volume handle contains the name. They are sorted by name.
 //
-// Deprecated: such volumes need not share anything, and each call iterates over all PersistentVolumes.
+// Deprecated: a name in a handle doesn't prove that volumes share data, and each call iterates over
+// all PersistentVolumes. Use PVsByHandle or PVsByPath.
 func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentVolume {
 	return sortedByName(i.FindPVs(func(pv *corev1.PersistentVolume) bool {
 		ref := pv.Spec.ClaimRef
@@ -59,7 +60,8 @@ func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentV
 	}))
 }
 
-// PVsByDirectory is PVsByPath for a path that may begin with the server.
+// PVsByDirectory returns this driver's PersistentVolumes whose directory has this path. The path may
+// begin with the file server.
 //
 // Deprecated: each call iterates over all PersistentVolumes. Use PVsByPath.
 func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
@@ -69,16 +71,18 @@ func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 	})
 }
 
-// OnPendingClaim is OnClaim for the claims of all drivers that have no volume before or after the change.
+// OnPendingClaim registers a handler for the claims of all drivers. It skips a change only if the
+// claim names a volume both before and after that change.
 //
-// Deprecated: Use OnWaitingClaim.
+// Deprecated: Use OnWaitingClaim, which also covers a claim that names a volume but isn't Bound yet.
 func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {
+	// The function says which claims to ignore.
 	return register(i.claims, asClaim, func(obj any) bool { return isBound(obj) || requestedVolume(obj) != "" }, handler)
 }
 
 // PendingClaimsOf returns the claims of a StorageClass that have no volume, in no order.
 //
-// Deprecated: Use WaitingClaimsOf.
+// Deprecated: Use WaitingClaimsOf, which also returns a claim that names a volume but isn't Bound yet.
 func (i *Informers) PendingClaimsOf(class string) []*corev1.PersistentVolumeClaim {
 	return slices.DeleteFunc(i.WaitingClaimsOf(class), func(claim *corev1.PersistentVolumeClaim) bool {
 		return claim.Spec.VolumeName != ""

@@ -117,7 +117,7 @@ func (s search) turn(now time.Time, usual Order) (time.Duration, Order) {
 		return min(max(now.Sub(s.beganAt)/4, minLocatePause), maxLocatePause), usual
 	case sourceHere:
 		// The others wait, so this node goes first.
-		return 0, Order{Of: 1}
+		return 0, Order{Of: 1} // Its Place is 0.
 	case sourceElsewhere:
 		return max(0, s.priorityFrom.Add(SourcePriority).Sub(now)), usual
 	case sourceDeclined:

@@ -25,8 +25,9 @@ type waitingDeletion struct {
 }
 
 // Ended reports whether the claim's volume may be deleted, either because no Lease contains its
-// operation, or because the Store has given up waiting for that. If Ended returns false,
-// Listener.Changed is called when the result may have changed.
+// operation, or because the Store has given up waiting for that. The first call begins
+// that wait, and starts to clear the records. If Ended returns false, Listener.Changed is called when
+// the result may have changed.
 func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
 
 // VolumeEnded is like Ended, but ignores the claim's operations for other volume names. An empty
@@ -40,7 +41,7 @@ func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
 	if earlier := s.removeWaitingDeletion(claim, volumeName); earlier != nil {
 		since = earlier.since // The caller has asked before, so its wait continues.
 	}
-	deadline := s.deletionDeadline(claim, volumeName, since, now)
+	deadline := s.prepareDeletion(claim, volumeName, since, now)
 	if s.cfg.ReadOnly || !now.Before(deadline) {
 		// Recording is disabled, no record delays the deletion, or the wait is over.
 		return true
@@ -81,18 +82,18 @@ func (s *Store) forgetDeletions() {
 	}
 }
 
-// deletionDeadline starts to clear the records of the volume, and returns until when its deletion
-// must wait. since is when the deletion began to wait. The caller must hold mu.
-func (s *Store) deletionDeadline(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
+// prepareDeletion starts to clear the records of the volume. It returns the time until which the
+// deletion must wait for that. since is when the deletion began to wait. The caller must hold mu.
+func (s *Store) prepareDeletion(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(record recordSummary) bool {
 		return record.claim == claim && (volume == "" || record.volume == volume)
 	}
 
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
-		// The Leases haven't been read yet. If RBAC has been denying that, ask for a new search, but
-		// don't wait for it. If the deletion waited, each of its retries would look as if a record
-		// delayed it.
+		// The Leases haven't been read yet, so the deletion waits for the search for up to maxWait.
+		// If the API server has refused the search, the deadline is now. A new search is requested
+		// then, but waiting for it would make each retry look as if a record delayed the deletion.
 		s.discovery.requestSearchIfPaused(now)
 		return s.discovery.failure.deadline(since, now, maxWait)
 	case e != nil && matches(e.recordSummary):
@@ -146,6 +147,7 @@ func (s *Store) Retain(name string) error {
 			s.scheduleUrgently(slot)
 			err = fmt.Errorf("%w: %s", errNotCleared, s.cfg.names().leaseName(slot.number))
 			if slot.failure.err != nil {
+				// This error explains the wait best. Any other slots are left to the caller's retry.
 				return fmt.Errorf("%w: %w", err, slot.failure.err)
 			}
 		}

@@ -97,7 +97,7 @@ func (s *Store) callAPI(ctx context.Context, req request) (*coordinationv1.Lease
 		unchanged := &metav1.Preconditions{UID: &req.lease.UID, ResourceVersion: &req.lease.ResourceVersion}
 		return nil, s.cfg.Leases.Delete(ctx, name, metav1.DeleteOptions{Preconditions: unchanged})
 	case createLease, updateLease, noRequest:
-		// Writes are handled below.
+		// Writes are handled below. noRequest is never sent, and only completes the list.
 	}
 
 	lease := cmp.Or(req.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
@@ -131,9 +131,10 @@ func (s *Store) handleResponse(logger klog.Logger, req request, lease *coordinat
 		s.wakeDeletion(record.claim)
 	}
 
+	// The order matters: the cases for a success assume that it is not that of a deletion.
 	switch {
-	case req.verb == deleteLease && err == nil, req.verb != createLease && apierrors.IsNotFound(err):
-		// This request or somebody else has deleted the Lease. For a create, NotFound is a failure.
+	case req.verb == deleteLease && err == nil, // This request has deleted the Lease.
+		req.verb != createLease && apierrors.IsNotFound(err): // Somebody else has deleted it.
 		s.handleGone(slot)
 	case req.confirms != nil:
 		s.handleConfirmation(logger, req, lease, err)
@@ -173,7 +174,8 @@ func (s *Store) handleWritten(req request, lease *coordinationv1.Lease) {
 	slot.possibleRecords = nil
 	slot.awaited = false
 	if slot.finished != req.entry && !time.Now().Before(slot.holdUntil()) {
-		// The delay for the finished operation is over, and this write has removed its record.
+		// The record of a finished operation stays until holdUntil, to delay the deletion of its
+		// volume. That time has passed, and this write has removed the record.
 		slot.finished = nil
 	}
 	if req.entry == nil {
@@ -210,7 +212,9 @@ func (s *Store) handleConfirmation(logger klog.Logger, req request, lease *coord
 	s.handleRead(logger, req.slot, lease)
 }
 
-// handleFailure sets the backoff after a failed request.
+// handleFailure handles a failed request. It sets the backoff of the slot and of the shared outage,
+// and updates which records the Lease may contain. If new Leases keep failing, it frees the operation
+// to look for an existing Lease.
 func (s *Store) handleFailure(req request, err error) {
 	slot := req.slot
 	now := time.Now()
@@ -226,7 +230,7 @@ func (s *Store) handleFailure(req request, err error) {
 	// A caller that is still waiting sets awaited again.
 	slot.awaited = false
 	sharedOutage := &s.writeOutage
-	if slot.lease == nil {
+	if slot.lease == nil { // The Lease isn't known to exist, so it still has to be created.
 		sharedOutage = &s.createOutage
 	}
 	sharedOutage.fail(err, req.sentAt, now)
@@ -254,6 +258,8 @@ func (s *Store) handleFailure(req request, err error) {
 // trying, to notice the end of the outage. And a slot stays if its record may have been written.
 func (s *Store) giveUpCreating(failed *slot) {
 	detach(failed)
+
+	// A slot with neither a Lease nor an operation is one that an earlier call has left to retry.
 	keepsTrying := func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }
 	if len(failed.possibleRecords) == 0 && s.slots.find(keepsTrying) != nil {
 		delete(s.slots, failed.number)

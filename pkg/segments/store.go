@@ -90,7 +90,7 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 		set: func(n *metav1.PartialObjectMetadata) {
 			x.table.setNode(n.Name, true, topology.Restrict(n.Labels, isKept))
 		},
-		unset:  func(name string) { x.table.setNode(name, false, topology.Segment{}) },
+		unset:  func(name string) { x.table.setNode(name, false /* exists */, topology.Segment{}) },
 		exists: func(n record) bool { return n.nodeExists },
 		afterList: func() {
 			close(x.nextListDone) // This wakes the requests that wait for labels.
@@ -115,7 +115,7 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 			entry := x.driverEntry(n)
 			x.table.setCSINode(n.Name, true, entry != nil, topology.KeySet(keysOf(entry)))
 		},
-		unset:     func(name string) { x.table.setCSINode(name, false, false, nil) },
+		unset:     func(name string) { x.table.setCSINode(name, false /* exists */, false /* registered */, nil) },
 		exists:    func(n record) bool { return n.csiNodeExists },
 		afterList: func() { x.csiNodesSynced = true },
 		trim: func(n *storagev1.CSINode) any {

@@ -58,12 +58,14 @@ func (d *deletion) callEnded(err error, settlesAt time.Time) {
 	}
 }
 
+// cancelRepeat applies Tracker.Missed: claims no longer wait for the repeat of an unanswered call.
 func (d *deletion) cancelRepeat() {
 	if d.phase == repeating {
 		d.phase = settling
 	}
 }
 
+// becomeIdle applies Tracker.Idle and Tracker.Forget, which also rule out a call of an earlier process.
 func (d *deletion) becomeIdle() {
 	d.cancelRepeat()
 	if d.phase == inherited {
