@@ -9,8 +9,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// replacesInTreePlugin reports whether CSI migration redirects an in-tree plugin to the named driver.
-func replacesInTreePlugin(driverName string) bool { return inTreeName(driverName) != "" }
+// migrated reports whether CSI migration redirects an in-tree plugin to the named driver.
+func migrated(driverName string) bool { return inTreeName(driverName) != "" }
 
 // inTreeName returns the name of the in-tree plugin that the driver replaces, or "" if there is none.
 func inTreeName(driverName string) string {

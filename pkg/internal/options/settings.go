@@ -189,7 +189,7 @@ func (o *Options) DriverConfig() driver.Config {
 		Address:  o.Connection.CSIAddress,
 		Timeout:  o.Work.Timeout,
 		Timeouts: o.Work.Timeouts,
-		Migrated: replacesInTreePlugin,
+		Migrated: migrated,
 		Node:     o.Node.Enabled,
 	}
 }
