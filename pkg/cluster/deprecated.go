@@ -63,7 +63,8 @@ func (i *Informers) PVsByClaimName(namespace, name string) []*corev1.PersistentV
 // PVsByDirectory returns this driver's PersistentVolumes whose directory has this path. The path may
 // begin with the file server.
 //
-// Deprecated: each call iterates over all PersistentVolumes. Use PVsByPath.
+// Deprecated: each call iterates over all PersistentVolumes. Use PVsByPath, with a path that doesn't
+// include the server. It returns the volumes on all servers, including hand-written NFS ones.
 func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 	return i.FindPVs(func(pv *corev1.PersistentVolume) bool {
 		d := directory.OfPV(pv)
@@ -71,8 +72,8 @@ func (i *Informers) PVsByDirectory(path string) []*corev1.PersistentVolume {
 	})
 }
 
-// OnPendingClaim registers a handler for the claims of all drivers. It skips a change only if the
-// claim names a volume both before and after that change.
+// OnPendingClaim registers a handler for the claims of all drivers. It skips the addition or
+// deletion of a claim that names a volume, and an update if both versions of the claim name one.
 //
 // Deprecated: Use OnWaitingClaim, which also covers a claim that names a volume but isn't Bound yet.
 func (i *Informers) OnPendingClaim(handler Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error) {

@@ -25,9 +25,9 @@ type waitingDeletion struct {
 }
 
 // Ended reports whether the claim's volume may be deleted, either because no Lease contains its
-// operation, or because the Store has given up waiting for that. The first call begins
-// that wait, and starts to clear the records. If Ended returns false, Listener.Changed is called when
-// the result may have changed.
+// operation, or because the Store has given up waiting for that. The first call begins that wait,
+// but doesn't end the operation. If Ended returns false, Listener.Changed is called when the result
+// may have changed.
 func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
 
 // VolumeEnded is like Ended, but ignores the claim's operations for other volume names. An empty
@@ -82,8 +82,9 @@ func (s *Store) forgetDeletions() {
 	}
 }
 
-// prepareDeletion starts to clear the records of the volume. It returns the time until which the
-// deletion must wait for that. since is when the deletion began to wait. The caller must hold mu.
+// prepareDeletion returns the time until which the deletion of the volume must wait, unless its
+// records are cleared sooner. If this process has ended the operation, it speeds up the writes that
+// clear them. since is when the deletion began to wait. The caller must hold mu.
 func (s *Store) prepareDeletion(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(record recordSummary) bool {
 		return record.claim == claim && (volume == "" || record.volume == volume)
@@ -92,8 +93,9 @@ func (s *Store) prepareDeletion(claim types.UID, volume string, since, now time.
 	switch e := s.entries[claim]; {
 	case !s.discovery.done:
 		// The Leases haven't been read yet, so the deletion waits for the search for up to maxWait.
-		// If the API server has refused the search, the deadline is now. A new search is requested
-		// then, but waiting for it would make each retry look as if a record delayed the deletion.
+		// If the API server has refused the search, the deadline is now. If the searches are paused,
+		// a new one may be requested, but waiting for it would make each retry look as if a record
+		// delayed the deletion.
 		s.discovery.requestSearchIfPaused(now)
 		return s.discovery.failure.deadline(since, now, maxWait)
 	case e != nil && matches(e.recordSummary):

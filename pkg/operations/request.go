@@ -134,7 +134,7 @@ func (s *Store) handleResponse(logger klog.Logger, req request, lease *coordinat
 	// The order matters: the cases for a success assume that it is not that of a deletion.
 	switch {
 	case req.verb == deleteLease && err == nil, // This request has deleted the Lease.
-		req.verb != createLease && apierrors.IsNotFound(err): // Somebody else has deleted it.
+		req.verb != createLease && apierrors.IsNotFound(err): // It is gone, or was never created.
 		s.handleGone(slot)
 	case req.confirms != nil:
 		s.handleConfirmation(logger, req, lease, err)
@@ -230,7 +230,7 @@ func (s *Store) handleFailure(req request, err error) {
 	// A caller that is still waiting sets awaited again.
 	slot.awaited = false
 	sharedOutage := &s.writeOutage
-	if slot.lease == nil { // The Lease isn't known to exist, so it still has to be created.
+	if slot.lease == nil { // The Lease isn't known to exist, so this counts as a failed create.
 		sharedOutage = &s.createOutage
 	}
 	sharedOutage.fail(err, req.sentAt, now)
@@ -259,7 +259,7 @@ func (s *Store) handleFailure(req request, err error) {
 func (s *Store) giveUpCreating(failed *slot) {
 	detach(failed)
 
-	// A slot with neither a Lease nor an operation is one that an earlier call has left to retry.
+	// A slot with neither a Lease nor an operation still tries to create its Lease.
 	keepsTrying := func(other *slot) bool { return other != failed && other.lease == nil && other.entry == nil }
 	if len(failed.possibleRecords) == 0 && s.slots.find(keepsTrying) != nil {
 		delete(s.slots, failed.number)

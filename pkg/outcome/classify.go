@@ -51,7 +51,7 @@ func MayBeRunning(err error) bool {
 // Busy reports whether err has a temporary gRPC code: Aborted, Unavailable, DeadlineExceeded or
 // Canceled. Such calls are retried with a short backoff.
 func Busy(err error) bool {
-	switch Code(err) { //nolint:exhaustive // All other codes are permanent.
+	switch Code(err) { //nolint:exhaustive // No other code means that the driver is busy.
 	case codes.Aborted, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return err != nil
 	default:

@@ -22,10 +22,10 @@ type Pod struct {
 // token is bound to. A value that can't be read is empty, for example outside a cluster. The token
 // isn't verified, because it is used only to identify this process.
 func ReadServiceAccount(dir string) (namespace string, pod Pod) {
-	if text, err := os.ReadFile(filepath.Join(dir, "namespace")); err == nil { //nolint:gosec // The path is fixed.
+	if text, err := os.ReadFile(filepath.Join(dir, "namespace")); err == nil { //nolint:gosec // The program chooses dir.
 		namespace = strings.TrimSpace(string(text))
 	}
-	if token, err := os.ReadFile(filepath.Join(dir, "token")); err == nil { //nolint:gosec // The path is fixed.
+	if token, err := os.ReadFile(filepath.Join(dir, "token")); err == nil { //nolint:gosec // The program chooses dir.
 		pod = tokenPod(string(token))
 	}
 	return namespace, pod
