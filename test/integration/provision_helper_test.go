@@ -40,8 +40,8 @@ import (
 type driverEnvironment struct {
 	*environment
 	driver *memdriver.Driver
-	// protectSources runs the controllers that release the sources of clones and restores in each process. It is false in tests
-	// without sources, because these controllers handle all namespaces.
+	// protectSources runs the controllers that release the sources of clones and restores in each process. They handle all
+	// namespaces, so it is false in tests that have no sources or that count requests.
 	protectSources bool
 }
 

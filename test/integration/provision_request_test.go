@@ -57,7 +57,7 @@ func TestRequestSmallerThanItsSource(t *testing.T) {
 // supported kind in another API group.
 func TestClaimsWithPopulators(t *testing.T) {
 	t.Parallel()
-	g := newSourceEnvironment(t, memdriver.Config{})
+	g := newDriverEnvironment(t, memdriver.Config{})
 	l := g.startProcess(func(cfg *kit.Setup) { cfg.Operations, cfg.Cache = nil, syncedCache{cfg.Cache} })
 	for name, claim := range map[string]*corev1.PersistentVolumeClaim{
 		"recipe":  g.createClaim(g.assignedClaim("recipe").From("example.com", "Recipe", "r")),
@@ -92,7 +92,8 @@ func TestClaimsWithPopulators(t *testing.T) {
 // An attempt reads each object at most once.
 func TestSourcesAreReadOnce(t *testing.T) {
 	t.Parallel()
-	g := newSourceEnvironment(t, memdriver.Config{}, withSecret("s"))
+	// The process doesn't sweep snapshots, because the sweep also reads those of other tests, which would be counted here.
+	g := newDriverEnvironment(t, memdriver.Config{}, withSecret("s"))
 	controlplane.Create(t, g.clients.Core.CoreV1().Secrets(g.ns).Create, fixture.Secret(g.ns, "s", map[string]string{"key": "value"}))
 	g.createAttributesClass()
 	setUp := g.startProcess()

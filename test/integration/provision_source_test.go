@@ -3,6 +3,7 @@ package integration
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
@@ -342,7 +343,9 @@ func TestKillBetweenProtectionAndCall(t *testing.T) {
 			g.provisionSource("src")
 			g.createSnapshot("snap", "src", "1Gi")
 			first.onResponse(func(r *http.Request, response *http.Response) {
-				if isRequest(http.MethodPut, "volumesnapshots")(r) && response.StatusCode == http.StatusOK {
+				// The sweep may also update the snapshots of other tests.
+				inOwnNamespace := strings.Contains(r.URL.Path, "/"+g.ns+"/")
+				if inOwnNamespace && isRequest(http.MethodPut, "volumesnapshots")(r) && response.StatusCode == http.StatusOK {
 					first.killed.Store(true)
 					first.cancel()
 				}
