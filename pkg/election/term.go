@@ -185,7 +185,7 @@ func (l *Leader) writeAsHolder(ctx context.Context, lease *coordinationv1.Lease)
 	}
 	spec.HolderIdentity = &l.cfg.Identity
 	spec.RenewTime = &metav1.MicroTime{Time: now}
-	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // The duration is far below the limit.
+	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // Only 68 years or more would overflow.
 
 	if next.Labels == nil {
 		next.Labels = map[string]string{}

@@ -24,10 +24,11 @@ type waitingDeletion struct {
 	timer *time.Timer
 }
 
-// Ended reports whether the claim's volume may be deleted, either because no Lease contains its
-// operation, or because the Store has given up waiting for that. The first call begins that wait,
-// but doesn't end the operation. If Ended returns false, Listener.Changed is called when the result
-// may have changed.
+// Ended reports whether the claim's volume may be deleted. That is the case once no Lease contains
+// its operation, or once the Store has given up waiting for that.
+//
+// Ended doesn't end the operation. If it returns false, the Store remembers when the wait began, and
+// calls Listener.Changed when the result may have changed.
 func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
 
 // VolumeEnded is like Ended, but ignores the claim's operations for other volume names. An empty
