@@ -9,6 +9,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
 
 	leaderelection "github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -17,6 +18,19 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
+
+// setReleaseTime makes a released PersistentVolume look as if it had been released at that time, and returns it.
+func setReleaseTime(tb testing.TB, client kubernetes.Interface, name string, at time.Time) (pv *corev1.PersistentVolume) {
+	tb.Helper()
+	pvs := client.CoreV1().PersistentVolumes()
+	if err := cluster.Modify(tb.Context(), name, pvs.Get, pvs.UpdateStatus, func(live *corev1.PersistentVolume) {
+		live.Status.LastPhaseTransitionTime = &metav1.Time{Time: at}
+		pv = live
+	}); err != nil {
+		tb.Fatal(err)
+	}
+	return pv
+}
 
 // withClockAhead returns a volume of the deleted PVC "data" that waits for a delay of 72 hours. To make the sidecar's
 // clock appear 96 hours ahead, it backdates the release and the Date headers.
@@ -27,13 +41,7 @@ func withClockAhead(t *testing.T, class *fixture.ClassBuilder) (*environment, *c
 	first := sidecar.Start(t, s.Options("--delete-delay=72h"))
 	pv := s.releaseNew("data", s.Class(t, class))
 	stopCleanly(t, first)
-	pvs := s.Client.CoreV1().PersistentVolumes()
-	if err := cluster.Modify(t.Context(), pv.Name, pvs.Get, pvs.UpdateStatus, func(live *corev1.PersistentVolume) {
-		live.Status.LastPhaseTransitionTime = &metav1.Time{Time: serverNow()}
-		pv = live
-	}); err != nil {
-		t.Fatal(err)
-	}
+	pv = setReleaseTime(t, s.Client, pv.Name, serverNow())
 	s.Kubeconfig = apiproxy.Start(t, s.Kubeconfig, apiproxy.Hooks{Response: func(r *http.Response) error {
 		r.Header.Set("Date", serverNow().Format(http.TimeFormat))
 		return nil

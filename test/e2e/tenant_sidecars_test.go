@@ -94,16 +94,6 @@ func (s *stage) createVolume(name, class string, claim *corev1.PersistentVolumeC
 	s.check(err)
 }
 
-// renewRelease makes pv-gone look as if it had just been released. No sidecar deletes it, so status
-// would report its deletion as stuck once the stage is five minutes old.
-func (s *stage) renewRelease() {
-	s.tb.Helper()
-	pvs := s.c.Client().CoreV1().PersistentVolumes()
-	s.check(cluster.Modify(s.tb.Context(), "pv-gone", pvs.Get, pvs.UpdateStatus, func(live *corev1.PersistentVolume) {
-		live.Status.LastPhaseTransitionTime = new(metav1.Now())
-	}))
-}
-
 // authorIn returns the client of the user who writes in the namespace.
 func (s *stage) authorIn(namespace string) kubernetes.Interface {
 	if namespace == s.tenant.namespace {
@@ -420,7 +410,8 @@ func TestWhoIsTheSidecar(t *testing.T) {
 		s := new(*shared)
 		s.tb = t
 		t.Cleanup(s.clear)
-		s.renewRelease()
+		// No sidecar deletes pv-gone, so status would report its deletion as stuck five minutes after its release.
+		setReleaseTime(t, s.c.Client(), "pv-gone", time.Now())
 		return s
 	}
 

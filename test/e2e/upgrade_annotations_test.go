@@ -17,17 +17,6 @@ import (
 
 const sevenDays = 7 * 24 * time.Hour
 
-// backdateRelease makes the volume look as if it had been released that long ago.
-func (s *environment) backdateRelease(pv string, ago time.Duration) {
-	s.t.Helper()
-	pvs := s.Client.CoreV1().PersistentVolumes()
-	if err := cluster.Modify(s.t.Context(), pv, pvs.Get, pvs.UpdateStatus, func(live *corev1.PersistentVolume) {
-		live.Status.LastPhaseTransitionTime = &metav1.Time{Time: time.Now().Add(-ago)}
-	}); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func (s *environment) awaitCopiedValue(pv, key, value string) {
 	s.t.Helper()
 	s.awaitPV(pv, "has "+key+"="+value, func(live *corev1.PersistentVolume) bool { return live.Annotations[key] == value })
@@ -80,7 +69,7 @@ func TestUpgradeDeletesNoVolumeWithADelayInDays(t *testing.T) {
 			if tc.classGoes {
 				s.uninstallClass(class)
 			}
-			s.backdateRelease(data.pv.Name, 2*sevenDays)
+			setReleaseTime(t, s.Client, data.pv.Name, time.Now().Add(-2*sevenDays))
 			s.passBy()
 			stop()
 			s.wantStillWaiting(data.pv)
@@ -136,8 +125,8 @@ func upgradeKeepsADeadline(t *testing.T, earlier string) {
 	s.awaitPromise(waiting.pv.Name, 24*time.Hour)
 	stop()
 	s.uninstallClass(class) // Only the copies have the delay now.
-	s.backdateRelease(waiting.pv.Name, 23*time.Hour)
-	s.backdateRelease(due.Name, 25*time.Hour)
+	setReleaseTime(t, s.Client, waiting.pv.Name, time.Now().Add(-23*time.Hour))
+	setReleaseTime(t, s.Client, due.Name, time.Now().Add(-25*time.Hour))
 
 	s.startInPod()
 	s.passBy() // There is no event to wait for: a release of more than an hour ago is not announced again.
