@@ -56,7 +56,8 @@ func (e *entry) needsConfirmation(now time.Time) bool {
 }
 
 // Confirm makes the result of Stopped at most 30 seconds old. If the record's renewal is slowed,
-// that takes a read of the Lease, for which Confirm waits as long as Rewrite would.
+// that takes a read of the Lease, for which Confirm waits as long as Rewrite would. If the read
+// doesn't succeed within that time, the result can be older.
 func (s *Store) Confirm(ctx context.Context, claim types.UID) {
 	s.mu.Lock()
 	e := s.entries[claim]

@@ -122,12 +122,14 @@ func markForgotten(
 // sees the annotation when it renews the Lease, which it does less often if it has many operations.
 func describeWhenEnded(record operations.Record) string {
 	const usualRenewalInterval = 30 * time.Second
+	const caveat = "The sidecar needs longer if its requests to the API server are slow or fail"
+
 	renewalInterval := record.RenewedWithin()
 	if renewalInterval <= usualRenewalInterval {
-		return "the sidecar ends the operation within 30 seconds"
+		return "the sidecar ends the operation within 30 seconds. " + caveat
 	}
 	return fmt.Sprintf("the sidecar starts no call for the operation after 30 seconds. "+
-		"It has many operations, so it ends this one within %.0f seconds", renewalInterval.Seconds())
+		"It has many operations, so it ends this one within %.0f seconds. %s", renewalInterval.Seconds(), caveat)
 }
 
 // volumeAdvice says what to do about the volume of a forgotten operation. hasPV is true if a

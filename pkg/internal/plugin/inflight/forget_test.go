@@ -25,8 +25,12 @@ func TestNoDeletionIsAdvisedForDataOfOthers(t *testing.T) {
 func TestForgetSaysHowLongTheSidecarCanTake(t *testing.T) {
 	for declared, want := range map[int32]string{60: "ends the operation within 30 seconds", 330: "ends this one within 300 seconds"} {
 		record := operations.Record{Lease: &coordinationv1.Lease{Spec: coordinationv1.LeaseSpec{LeaseDurationSeconds: &declared}}}
-		if got := describeWhenEnded(record); !strings.Contains(got, want) {
+		got := describeWhenEnded(record)
+		if !strings.Contains(got, want) {
 			t.Errorf("a Lease of %d seconds: %q, want %q", declared, got, want)
+		}
+		if !strings.Contains(got, "API server are slow or fail") {
+			t.Errorf("a Lease of %d seconds: %q promises a time even if the sidecar can't read the Lease", declared, got)
 		}
 	}
 }
