@@ -77,7 +77,7 @@ func killInStorageOutage(t *testing.T, successor string) {
 	if code, stdout, stderr := runCommand(t, admin, "operations", driver, "forget", slowed.Name); code != 0 {
 		t.Fatalf("exit code %d: %s%s", code, stdout, stderr)
 	}
-	s.Event(t, claim, "OperationForgotten")
+	s.awaitForgotten(claim)
 	allInFlight() // The claim still exists, and has begun another operation.
 
 	s.waitForVolumes(claims)
@@ -106,4 +106,21 @@ func (s *environment) awaitSlowedLease() (slowed coordinationv1.Lease) {
 		return i >= 0, nil
 	})
 	return slowed
+}
+
+// awaitForgotten waits for the event that the claim's operation was ended by an administrator.
+func (s *environment) awaitForgotten(claim string) {
+	s.t.Helper()
+
+	// If the API server is slow, the sidecar sends only four requests for Leases at a time. The request that
+	// reveals the administrator's annotation then waits behind those of all other operations.
+	const patience = 5 * await.Patience
+	forgotten := metav1.ListOptions{FieldSelector: "reason=OperationForgotten,involvedObject.name=" + claim}
+	err := await.Poll(s.t.Context(), patience, func(ctx context.Context) (bool, error) {
+		events, err := s.Client.CoreV1().Events(s.Namespace).List(ctx, forgotten)
+		return err == nil && len(events.Items) > 0, err
+	})
+	if err != nil {
+		s.t.Fatalf("wait until %s has an event OperationForgotten: %v", claim, err)
+	}
 }
