@@ -24,8 +24,9 @@ type waitingDeletion struct {
 	timer *time.Timer
 }
 
-// Ended reports whether the claim's volume may be deleted. That is the case once no Lease contains
-// its operation, or once the Store has given up waiting for that.
+// Ended reports whether the claim's volume may be deleted. That is the case once this process has
+// ended the claim's operation, and either no Lease contains it or the Store has given up waiting for
+// that. With Config.ReadOnly, the result is always true.
 //
 // Ended doesn't end the operation. If it returns false, the Store remembers when the wait began, and
 // calls Listener.Changed when the result may have changed.

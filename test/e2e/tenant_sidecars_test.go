@@ -410,7 +410,8 @@ func TestWhoIsTheSidecar(t *testing.T) {
 		s := new(*shared)
 		s.tb = t
 		t.Cleanup(s.clear)
-		// No sidecar deletes pv-gone, so status would report its deletion as stuck five minutes after its release.
+		// Where external-provisioner runs, status ignores the delay of pv-gone. Nothing deletes that volume, so it
+		// would count as stuck five minutes after its release.
 		setReleaseTime(t, s.c.Client(), "pv-gone", time.Now())
 		return s
 	}
