@@ -59,6 +59,7 @@ func killInStorageOutage(t *testing.T, successor string) {
 		})
 		return listed
 	}
+	s.awaitManyVolumes(claims)
 	listed := allInFlight()
 
 	slowed := s.awaitSlowedLease()
@@ -88,7 +89,24 @@ func killInStorageOutage(t *testing.T, successor string) {
 	s.Driver.ClearRules()
 	o.Binary = successor
 	sidecar.Start(t, o)
+	s.awaitManyVolumes(0)
 	s.Empty(t)
+}
+
+// awaitManyVolumes waits until the driver has that many volumes. A starved machine needs longer than
+// await.Patience for hundreds of them, so the test fails only if the number stops approaching want.
+func (s *environment) awaitManyVolumes(want int) {
+	s.t.Helper()
+	distance := func() int {
+		have := len(s.Driver.Volumes())
+		return max(have-want, want-have)
+	}
+
+	for left := distance(); left > 0; left = distance() {
+		await.Until(s.t, fmt.Sprintf("the driver is less than %d volumes away from %d", left, want), func() bool {
+			return distance() < left
+		})
+	}
 }
 
 // awaitSlowedLease returns an operation's Lease that isn't renewed every 30 seconds.
