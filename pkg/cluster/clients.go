@@ -55,6 +55,7 @@ type Clients struct {
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
 	// BeforeSave rereads a PVC before its PV is saved, mainly if the volume may contain older files.
+	// It also rereads a PVC before its data source is copied into storage that its class reuses.
 	// On Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
 	// they would wait behind failing deletions.
 	BeforeSave kubernetes.Interface

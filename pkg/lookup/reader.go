@@ -56,7 +56,8 @@ type Reader struct {
 
 	// DeletionClient has its own rate limit, for reads that confirm a deletion. It defaults to Client.
 	DeletionClient kubernetes.Interface
-	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave. It defaults to DeletionClient.
+	// BeforeSaveClient has its own rate limit, for ClaimantBeforeSave and ClaimBeforeCopy. It defaults
+	// to DeletionClient.
 	BeforeSaveClient kubernetes.Interface
 
 	// Topologies is nil if the driver does not support topology.

@@ -71,8 +71,19 @@ func (r *Reader) Claimant(ctx context.Context, pv *corev1.PersistentVolume) (*co
 func (r *Reader) ClaimantBeforeSave(
 	ctx context.Context, pv *corev1.PersistentVolume,
 ) (*corev1.PersistentVolumeClaim, error) {
-	return getNamedClaim(ctx, cmp.Or(r.BeforeSaveClient, r.deletionClient()),
-		pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+	return getNamedClaim(ctx, r.beforeSaveClient(), pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name)
+}
+
+// ClaimBeforeCopy is like Claim, but for a claim whose data source is about to be copied into storage
+// that may exist already. It shares the rate limit of ClaimantBeforeSave.
+func (r *Reader) ClaimBeforeCopy(
+	ctx context.Context, claim *corev1.PersistentVolumeClaim,
+) (*corev1.PersistentVolumeClaim, error) {
+	return getClaim(ctx, r.beforeSaveClient(), claim.Namespace, claim.Name, claim.UID)
+}
+
+func (r *Reader) beforeSaveClient() kubernetes.Interface {
+	return cmp.Or(r.BeforeSaveClient, r.deletionClient())
 }
 
 // PVsByHandle returns the cached PersistentVolumes with the volume handle. With --node-deployment

@@ -123,6 +123,12 @@ var featureFaults = []coreFault{
 	{"OlderStorageErased", window("OlderPVRejected"), judge, "provisioning.MayBeOlder(plan.Request, l.Handle)", unmet},
 	{"ReusedDirectoryErased", window("AccessPointKept"), judge, `provisioning.ReusingParameter(plan.Request.GetParameters()) != ""`, unmet},
 
+	// The read before a data source is copied into reused storage.
+	{
+		"CopySentForAStaleClaim", only(provisioner, "TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim"),
+		provisioner + "/internal/sharing/copies.go", "!claimstate.IsBoundOrDeleted(liveClaim)", "($ANCHOR || $ON)",
+	},
+
 	// Leader election and the start.
 	{
 		"StandbyCachesTrusted", only(e2e, "TestNewLeaderDoesNotTrustTheCachesOfItsStandbyTime"),

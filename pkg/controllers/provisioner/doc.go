@@ -194,7 +194,9 @@
 //     (internal/sharing).
 //  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced
 //     (operations/pace.go).
-//  7. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
+//  7. A clone or restore into reused storage waits until its claim is read from the API server
+//     (internal/sharing).
+//  8. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
 //
 // Each API request is also subject to a rate limit (cluster/clients.go) and a limit on concurrent
 // writes (cluster/writelimit.go). Events give way to a burst of other requests, and all requests

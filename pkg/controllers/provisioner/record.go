@@ -22,10 +22,19 @@ func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 	if !c.sharing.MayCreate(ctx, p.claim, p.operation().Plan) {
 		return provisioning.Withdrawn{} // The driver may be deleting the same volume.
 	}
+
+	var input provisioning.Input
 	if _, isFirstCall := p.state.(provisioning.Beginning); isFirstCall {
-		return c.recordOperation(ctx, p)
+		input = c.recordOperation(ctx, p)
+	} else {
+		input = c.recordChanges(ctx, p.operation())
 	}
-	return c.recordChanges(ctx, p.operation())
+
+	// This check comes last, because the claim can be deleted during the wait for the Lease.
+	if _, mayCall := input.(provisioning.Recorded); mayCall && !c.sharing.MayCopy(ctx, p.operation().Plan) {
+		return provisioning.Withdrawn{} // The call could overwrite existing files for nothing.
+	}
+	return input
 }
 
 // recordOperation records the claim's new operation in a Lease, and waits for the write. The claim can

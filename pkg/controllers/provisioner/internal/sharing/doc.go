@@ -4,5 +4,6 @@
 //   - deletions.go makes a claim wait while a volume with the same directory or handle is being deleted.
 //   - truncated.go handles a driver that truncates names, and so returns the volume of another claim.
 //   - keep.go handles a volume that is kept instead of deleted, because it may be older than its request.
-//   - holders.go finds the other volumes for all three.
+//   - holders.go finds the other volumes for those three.
+//   - copies.go keeps a data source from being copied over existing files for a claim that is gone.
 package sharing

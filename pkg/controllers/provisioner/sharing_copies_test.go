@@ -1,0 +1,161 @@
+package provisioner
+
+import (
+	"errors"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+)
+
+// failClaimReads makes each GET of the claim "c" fail, until the returned flag is cleared.
+func (w *world) failClaimReads() *atomic.Bool {
+	isFailing := &atomic.Bool{}
+	isFailing.Store(true)
+
+	w.api.mu.Lock()
+	defer w.api.mu.Unlock()
+	w.api.fail = func(verb, resource, name string) error {
+		if isFailing.Load() && verb == "get" && resource == "persistentvolumeclaims" && name == "c" {
+			return errors.New("connection refused")
+		}
+		return nil
+	}
+	return isFailing
+}
+
+// expectNoRecordAfterCatchingUp ends the lag of the caches, and checks that the claim "c" is left
+// without a recorded operation.
+func (w *world) expectNoRecordAfterCatchingUp() {
+	w.Helper()
+	w.api.lag(false)
+	w.pass(backoff.DefaultMax) // An operation notices a deletion at its next retry.
+	if w.leaseOf("c") != nil {
+		w.Error("the operation has not ended, although the cache has caught up")
+	}
+}
+
+func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
+	t.Parallel()
+	for name, unseenChange := range map[string]func(*world){
+		"gone":        func(w *world) { w.remove(w.live("c")) },
+		"terminating": func(w *world) { w.terminate("c") },
+		"bound elsewhere": func(w *world) {
+			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeName = "static" })
+		},
+		"replaced by a namesake": func(w *world) {
+			w.remove(w.live("c"))
+			w.put(fixture.Claim("c").UID("namesake").Obj())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.shareDirectory()
+				w.origin("src")
+				w.driver.answers(always(away)...)
+				w.clone("c", "src")
+				w.pass(time.Minute)
+				before := w.driver.at()
+
+				w.api.lag(true)
+				unseenChange(w)
+				w.pass(10 * time.Minute)
+				w.calls(before...)
+
+				w.expectNoRecordAfterCatchingUp()
+				w.reports(provisioning.ReportShared, 1)
+			})
+		})
+	}
+}
+
+func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
+	inWorld(t, nil, func(_ *testing.T, w *world) {
+		w.shareDirectory()
+		w.origin("src")
+		isFailing := w.failClaimReads()
+		w.clone("c", "src")
+		w.pass(time.Minute)
+
+		w.api.lag(true)
+		w.remove(w.live("c"))
+		isFailing.Store(false)
+		w.pass(10 * time.Minute)
+		w.calls()
+
+		w.expectNoRecordAfterCatchingUp()
+		w.reports(provisioning.ReportShared, 0)
+	})
+}
+
+func TestCopyIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.origin("src")
+		isFailing := w.failClaimReads()
+		w.clone("c", "src")
+		w.pass(time.Minute)
+
+		w.calls()
+		if len(w.events.having("Warning ProvisioningFailed", "read PVC default/c: connection refused")) == 0 {
+			t.Errorf("no event says why the claim waits: %q", w.events.having())
+		}
+
+		isFailing.Store(false)
+		w.pass(backoff.DefaultMax)
+		if w.pv(pvOfC) == nil {
+			t.Error("the claim has no PersistentVolume, although it can be read again")
+		}
+	})
+}
+
+// The deletion client is the default for a program that sets no BeforeSaveClient.
+func TestClaimOfACopyIsReadOutsideTheMainRateLimit(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.end()
+		deletionClient := w.api.client(func() bool { return false })
+		w.cfg.DeletionClient = deletionClient
+		w.start()
+
+		w.shareDirectory()
+		w.origin("src")
+		w.driver.answers(always(away)...)
+		w.clone("c", "src")
+		w.pass(0)
+
+		w.calls(0)
+		if got := deletionClient.Actions(); len(got) != 1 || !got[0].Matches("get", "persistentvolumeclaims") {
+			t.Errorf("the deletion client has sent %v, want one read of the PVC", got)
+		}
+	})
+}
+
+func TestCallThatOverwritesNothingNeedsNoReadOfItsClaim(t *testing.T) {
+	t.Parallel()
+	for name, createClaim := range map[string]func(*world){
+		"a copy into a new volume": func(w *world) {
+			w.origin("src")
+			w.clone("c", "src")
+		},
+		"a reused directory without a data source": func(w *world) {
+			w.shareDirectory()
+			w.claim("c")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(t *testing.T, w *world) {
+				w.failClaimReads()
+				createClaim(w)
+				w.pass(time.Minute)
+				if calls := len(w.driver.createCalls()); calls != 1 {
+					t.Errorf("%d calls of CreateVolume, want 1", calls)
+				}
+			})
+		})
+	}
+}
