@@ -55,9 +55,9 @@ type Clients struct {
 	// Deletion is for the reads that confirm a deletion.
 	Deletion kubernetes.Interface
 	// BeforeSave rereads a PVC before its PV is saved, mainly if the volume may contain older files.
-	// It also rereads a PVC before its data source is copied into storage that its class reuses.
 	// On Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
-	// they would wait behind failing deletions.
+	// they would wait behind failing deletions. A clone or restore into reused storage uses this
+	// client twice, because its PVC is also read before the call.
 	BeforeSave kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
 	// and backs off after errors.

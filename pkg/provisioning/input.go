@@ -33,6 +33,9 @@ type (
 
 	// Withdrawn means that the call was canceled before it was sent.
 	Withdrawn struct {
+		// Orphaned reports that the API server has shown that the claim no longer needs the volume.
+		// The cache may not show that yet.
+		Orphaned bool
 		// Deprecated: Changed has no effect; the next attempt makes a new plan in any case.
 		Changed bool
 	}

@@ -25,6 +25,9 @@ func (m Machine) stepCreating(s Creating, in Input, now time.Time) (State, []Act
 	case Withdrawn:
 		// The call was not sent. The operation is kept, because an earlier call may have created a
 		// volume, or because the next leader needs the record in the Lease.
+		if in.Orphaned { // If the operation has no record, a shutdown must then report its volume.
+			s.Progress.OrphanedSince = trueSince(s.Progress.OrphanedSince, true, now)
+		}
 		return Uncertain(s), []Action{Requeue{}}
 	case Created:
 		// The driver has returned the volume, so the failures of earlier calls no longer matter.

@@ -126,7 +126,7 @@ var featureFaults = []coreFault{
 	// The read before a data source is copied into reused storage.
 	{
 		"CopySentForAStaleClaim", only(provisioner, "TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim"),
-		provisioner + "/internal/sharing/copies.go", "!claimstate.IsBoundOrDeleted(liveClaim)", "($ANCHOR || $ON)",
+		provisioner + "/internal/sharing/copies.go", "claimstate.IsBoundOrDeleted(liveClaim)", unmet,
 	},
 
 	// Leader election and the start.

@@ -22,17 +22,18 @@ func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 	if !c.sharing.MayCreate(ctx, p.claim, p.operation().Plan) {
 		return provisioning.Withdrawn{} // The driver may be deleting the same volume.
 	}
-
-	var input provisioning.Input
 	if _, isFirstCall := p.state.(provisioning.Beginning); isFirstCall {
-		input = c.recordOperation(ctx, p)
-	} else {
-		input = c.recordChanges(ctx, p.operation())
+		return c.recordOperation(ctx, p)
 	}
 
-	// This check comes last, because the claim can be deleted during the wait for the Lease.
-	if _, mayCall := input.(provisioning.Recorded); mayCall && !c.sharing.MayCopy(ctx, p.operation().Plan) {
-		return provisioning.Withdrawn{} // The call could overwrite existing files for nothing.
+	input := c.recordChanges(ctx, p.operation())
+	_, isRecorded := input.(provisioning.Recorded)
+	// In the state Unsaved, the record is followed by a retry of the PersistentVolume, not by a call.
+	_, callFollows := p.state.(provisioning.Creating)
+	if isRecorded && callFollows {
+		if withdrawn := c.sharing.ConfirmCopy(ctx, p.operation().Plan); withdrawn != nil {
+			return withdrawn
+		}
 	}
 	return input
 }
@@ -59,9 +60,15 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 		}
 	})
 
-	c.refreshCachedClaim(p) // This sets p.cachedClaim to the version after the wait.
 	// Unprotected means that the operation can't be recorded, and the driver is called anyway.
 	mayCall := result.State == operations.Recorded || result.State == operations.Unprotected
+	if mayCall {
+		if withdrawn := c.sharing.ConfirmCopy(ctx, op.Plan); withdrawn != nil {
+			return withdrawn
+		}
+	}
+
+	c.refreshCachedClaim(p) // This sets p.cachedClaim to the version after the wait.
 	switch {
 	case !mayCall, !c.isStillWanted(claimBeforeWait, p.cachedClaim, op.Plan.Class):
 		// The operation's record doesn't allow a call, or the claim or its class has changed.

@@ -18,14 +18,12 @@ func (w *world) failClaimReads() *atomic.Bool {
 	isFailing := &atomic.Bool{}
 	isFailing.Store(true)
 
-	w.api.mu.Lock()
-	defer w.api.mu.Unlock()
-	w.api.fail = func(verb, resource, name string) error {
+	w.api.failing(func(verb, resource, name string) error {
 		if isFailing.Load() && verb == "get" && resource == "persistentvolumeclaims" && name == "c" {
 			return errors.New("connection refused")
 		}
 		return nil
-	}
+	})
 	return isFailing
 }
 
@@ -74,6 +72,24 @@ func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
 	}
 }
 
+// Without a Lease, the next process knows nothing about the earlier calls.
+func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
+	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(_ *testing.T, w *world) {
+		w.shareDirectory()
+		w.origin("src")
+		w.driver.answers(always(away)...)
+		w.clone("c", "src")
+		w.pass(0)
+
+		w.api.lag(true)
+		w.remove(w.live("c"))
+		w.term(drainTime)
+
+		w.calls(0)
+		w.reports(provisioning.ReportShared, 1)
+	})
+}
+
 func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
 	inWorld(t, nil, func(_ *testing.T, w *world) {
 		w.shareDirectory()
@@ -110,6 +126,32 @@ func TestCopyIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
 		w.pass(backoff.DefaultMax)
 		if w.pv(pvOfC) == nil {
 			t.Error("the claim has no PersistentVolume, although it can be read again")
+		}
+	})
+}
+
+// The operation is recorded again when it returns to a rejected PersistentVolume, but no call follows.
+func TestReturnToARejectedPVIsNotTreatedAsACopy(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.shareDirectory()
+		w.origin("src")
+		w.api.failing(refuseWrites("persistentvolumes"))
+		w.clone("c", "src")
+		w.pass(time.Minute)
+
+		slowRefusal := exists
+		slowRefusal.after = 5 * time.Second
+		w.driver.answers(slowRefusal)
+		w.recreateClass(mountedWith("nolock"))
+		w.pass(2 * time.Second)
+		w.remove(w.live("c"))
+		w.pass(time.Minute)
+
+		if len(w.events.having("the earlier PersistentVolume is retried")) == 0 {
+			t.Fatalf("the operation has not returned to its PersistentVolume: %q", w.events.having())
+		}
+		if w.inLog("Not copying the data source") {
+			t.Error("the log mentions a copy that was never planned")
 		}
 	})
 }

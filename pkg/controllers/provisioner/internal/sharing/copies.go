@@ -10,29 +10,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// MayCopy reports whether the next CreateVolume call of the plan may be sent, given that it might copy
-// a data source over existing files. Such a call is sent only if the API server confirms that the claim
-// still needs a volume. The cache isn't enough, because it can show a claim that is gone, for example
-// until its watch has reconnected after an outage. For other calls, MayCopy returns true at once.
-func (c *Checker) MayCopy(ctx context.Context, plan *provisioning.Plan) bool {
+// ConfirmCopy returns nil if the next CreateVolume call of the plan may be sent, and otherwise the input
+// Withdrawn. It only checks a request that has a data source and a parameter that is known to reuse
+// storage, because that call can overwrite existing files. The API server must then confirm that the
+// claim still needs a volume. The cache isn't enough, because it can show a deleted claim, for example
+// until its watch has reconnected after an outage.
+func (c *Checker) ConfirmCopy(ctx context.Context, plan *provisioning.Plan) provisioning.Input {
 	hasDataSource := plan.Request.GetVolumeContentSource() != nil
 	if !hasDataSource || provisioning.ReusingParameter(plan.Request.GetParameters()) == "" {
-		return true
+		return nil
 	}
 
 	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
 	defer cancel()
 	liveClaim, err := c.reader.ClaimBeforeCopy(readCtx, plan.Claim)
+	if err != nil {
+		if readCtx.Err() == nil { // The read has failed, and not because of a shutdown.
+			klog.FromContext(ctx).Error(err, "Cannot read whether the PVC still needs a volume, trying again")
+			c.events.Record(plan.Claim, provisioning.EventFailed(err))
+		}
+		return provisioning.Withdrawn{}
+	}
 
-	switch {
-	case err == nil && !claimstate.IsBoundOrDeleted(liveClaim):
-		return true
-	case err == nil: // The operation ends as usual once the cache has this change.
+	if claimstate.IsBoundOrDeleted(liveClaim) {
 		klog.FromContext(ctx).Info("Not copying the data source, because the PVC no longer needs a volume",
 			"volume", plan.VolumeName())
-	case readCtx.Err() == nil: // The read has failed, and not because of a shutdown.
-		klog.FromContext(ctx).Error(err, "Cannot read whether the PVC still needs a volume, trying again")
-		c.events.Record(plan.Claim, provisioning.EventFailed(err))
+		return provisioning.Withdrawn{Orphaned: true}
 	}
-	return false
+	return nil
 }
