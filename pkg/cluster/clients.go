@@ -56,8 +56,8 @@ type Clients struct {
 	Deletion kubernetes.Interface
 	// BeforeSave rereads a PVC before its PV is saved, mainly if the volume may contain older files.
 	// On Core, these reads would halve the rate at which those volumes are provisioned. On Deletion,
-	// they would wait behind failing deletions. A clone or restore into reused storage uses this
-	// client twice, because its PVC is also read before the call.
+	// they would wait behind failing deletions. For a clone or restore into reused storage, this
+	// client also reads the PVC before each call.
 	BeforeSave kubernetes.Interface
 	// Caches lists and watches. It needs no rate limit, because a cache sends one request at a time,
 	// and backs off after errors.

@@ -47,7 +47,7 @@ type Progress struct {
 	ReplacementReported bool `json:"replacementReported,omitempty"`
 	// WaitingSince is when the Standing became WaitingForNode. It is zero for any other Standing.
 	WaitingSince time.Time `json:"waitingSince,omitzero"`
-	// OrphanedSince is when the Standing became Orphaned. It is zero for any other Standing.
+	// OrphanedSince is when the operation was found to be orphaned. It is zero while it is not.
 	OrphanedSince time.Time `json:"orphanedSince,omitzero"`
 	// Unattended reports that another provisioner may have served the claim, so the volume may hold
 	// data that its user has retained. Such an operation never deletes a volume.

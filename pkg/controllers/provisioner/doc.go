@@ -22,14 +22,14 @@
 //   - Progress.Open is set along with it, but is never cleared. It is stored in the Lease, for
 //     the next process.
 //
-// "Orphaned" has four, which are one fact at different stages:
+// "Orphaned" has five, which are one fact at different stages:
 //
 //   - IsOrphaned, here also called claimstate.IsBoundOrDeleted, is the test. It looks only at the claim, so
 //     it is true for every healthy, bound claim too. It matters only while there is an operation.
-//   - The Standing Orphaned is its result before a call or a save. Withdrawn.Orphaned is the same for the
-//     last check before a copy into reused storage.
+//   - The Standing Orphaned is its result before a call or a save.
+//   - Withdrawn.Orphaned is its result in the last check before a copy into reused storage.
 //   - Failed.Deleted is its result after a failed call. Despite its name, it includes a bound claim.
-//   - Progress.OrphanedSince is when the machine first saw either result. It is stored in the Lease, and the
+//   - Progress.OrphanedSince is when the machine first saw such a result. It is stored in the Lease, and the
 //     time limits count from it.
 //
 // Package guard calls such an operation an Orphan, and the volume that it gets an Unclaimed leftover.

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -105,16 +106,20 @@ func (p *pass) operation() provisioning.Operation {
 	return op
 }
 
-// currentClaim returns the claim from the cache or, until the cache has caught up, from the API
+// currentClaim returns the claim from the cache or, if the cache may be outdated, from the API
 // server. It returns nil if the claim is gone.
 func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
-	if p.caughtUp {
+	// The operation can learn from the API server that it is orphaned before the cache shows that.
+	knownAsOrphan := !p.operation().Progress.OrphanedSince.IsZero()
+	cacheDisagrees := knownAsOrphan && !claimstate.IsBoundOrDeleted(p.cachedClaim)
+	if p.caughtUp && !cacheDisagrees {
 		return p.cachedClaim, nil
 	}
 	return c.liveClaim(ctx, p)
 }
 
-// currentPV is like currentClaim, but returns a PersistentVolume.
+// currentPV returns the PersistentVolume from the cache or, until the cache has caught up, from the
+// API server. It returns nil if there is none.
 func (c *Controller) currentPV(ctx context.Context, name string) (*corev1.PersistentVolume, error) {
 	if c.cache.CaughtUp(cluster.PVs) {
 		return c.cache.PV(name), nil

@@ -64,9 +64,10 @@ func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
 				unseenChange(w)
 				w.pass(10 * time.Minute)
 				w.calls(before...)
+				w.reports(provisioning.ReportShared, 1)
 
 				w.expectNoRecordAfterCatchingUp()
-				w.reports(provisioning.ReportShared, 1)
+				w.reports(provisioning.ReportShared, 1) // The update of the cache causes no second report.
 			})
 		})
 	}
@@ -74,20 +75,33 @@ func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
 
 // Without a Lease, the next process knows nothing about the earlier calls.
 func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(_ *testing.T, w *world) {
-		w.shareDirectory()
-		w.origin("src")
-		w.driver.answers(always(away)...)
-		w.clone("c", "src")
-		w.pass(0)
+	t.Parallel()
+	for name, beforeShutdown := range map[string]func(*world){
+		"the shutdown sees the deletion": func(*world) {},
+		"a retry saw it, and later reads fail": func(w *world) {
+			w.pass(1100 * time.Millisecond)
+			w.failClaimReads()
+			w.pass(time.Minute)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(_ *testing.T, w *world) {
+				w.shareDirectory()
+				w.origin("src")
+				w.driver.answers(always(away)...)
+				w.clone("c", "src")
+				w.pass(0)
 
-		w.api.lag(true)
-		w.remove(w.live("c"))
-		w.term(drainTime)
+				w.api.lag(true)
+				w.remove(w.live("c"))
+				beforeShutdown(w)
+				w.term(drainTime)
 
-		w.calls(0)
-		w.reports(provisioning.ReportShared, 1)
-	})
+				w.calls(0)
+				w.reports(provisioning.ReportShared, 1)
+			})
+		})
+	}
 }
 
 func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
