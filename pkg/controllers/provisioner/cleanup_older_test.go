@@ -6,6 +6,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -177,13 +178,19 @@ func TestTemplateLetsClaimsShareThePathOfTheirClass(t *testing.T) {
 	})
 }
 
+// restartWithDeletionClient restarts the instance with a separate client for deletions, and returns it.
+func (w *world) restartWithDeletionClient() *fake.Clientset {
+	w.end()
+	deletionClient := w.api.client(func() bool { return false })
+	w.cfg.DeletionClient = deletionClient
+	w.start()
+	return deletionClient
+}
+
 // That is the default for a program that sets no BeforeSaveClient.
 func TestClaimOfAnOlderVolumeIsReadWithTheDeletionClient(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.end()
-		deletionClient := w.api.client(func() bool { return false })
-		w.cfg.DeletionClient = deletionClient
-		w.start()
+		deletionClient := w.restartWithDeletionClient()
 
 		w.put(pathClass().Obj())
 		w.driver.answers(olderVolume)

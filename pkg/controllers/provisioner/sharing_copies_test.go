@@ -2,7 +2,6 @@ package provisioner
 
 import (
 	"errors"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,18 +12,24 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
-// failClaimReads makes each GET of the claim "c" fail, until the returned flag is cleared.
-func (w *world) failClaimReads() *atomic.Bool {
-	isFailing := &atomic.Bool{}
-	isFailing.Store(true)
-
+// failClaimReads makes each GET of the claim "c" fail.
+func (w *world) failClaimReads() {
 	w.api.failing(func(verb, resource, name string) error {
-		if isFailing.Load() && verb == "get" && resource == "persistentvolumeclaims" && name == "c" {
+		if verb == "get" && resource == "persistentvolumeclaims" && name == "c" {
 			return errors.New("connection refused")
 		}
 		return nil
 	})
-	return isFailing
+}
+
+// cloneWhileClaimReadsFail creates the clone "c" in a reused directory, and lets a minute pass in
+// which that claim can't be read from the API server.
+func (w *world) cloneWhileClaimReadsFail() {
+	w.shareDirectory()
+	w.origin("src")
+	w.failClaimReads()
+	w.clone("c", "src")
+	w.pass(time.Minute)
 }
 
 // expectNoRecordAfterCatchingUp ends the lag of the caches, and checks that the claim "c" is left
@@ -106,15 +111,11 @@ func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
 
 func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
 	inWorld(t, nil, func(_ *testing.T, w *world) {
-		w.shareDirectory()
-		w.origin("src")
-		isFailing := w.failClaimReads()
-		w.clone("c", "src")
-		w.pass(time.Minute)
+		w.cloneWhileClaimReadsFail()
 
 		w.api.lag(true)
 		w.remove(w.live("c"))
-		isFailing.Store(false)
+		w.api.failing(nil)
 		w.pass(10 * time.Minute)
 		w.calls()
 
@@ -125,18 +126,14 @@ func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
 
 func TestCopyIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.shareDirectory()
-		w.origin("src")
-		isFailing := w.failClaimReads()
-		w.clone("c", "src")
-		w.pass(time.Minute)
+		w.cloneWhileClaimReadsFail()
 
 		w.calls()
 		if len(w.events.having("Warning ProvisioningFailed", "read PVC default/c: connection refused")) == 0 {
 			t.Errorf("no event says why the claim waits: %q", w.events.having())
 		}
 
-		isFailing.Store(false)
+		w.api.failing(nil)
 		w.pass(backoff.DefaultMax)
 		if w.pv(pvOfC) == nil {
 			t.Error("the claim has no PersistentVolume, although it can be read again")
@@ -173,10 +170,7 @@ func TestReturnToARejectedPVIsNotTreatedAsACopy(t *testing.T) {
 // The deletion client is the default for a program that sets no BeforeSaveClient.
 func TestClaimOfACopyIsReadOutsideTheMainRateLimit(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
-		w.end()
-		deletionClient := w.api.client(func() bool { return false })
-		w.cfg.DeletionClient = deletionClient
-		w.start()
+		deletionClient := w.restartWithDeletionClient()
 
 		w.shareDirectory()
 		w.origin("src")
