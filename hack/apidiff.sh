@@ -1,6 +1,5 @@
 #!/usr/bin/env bash
-# Fails if an exported name under pkg/ has changed incompatibly since the baseline, or is new and not listed in
-# api-additions.txt. A type under pkg/internal counts if an exported signature or field uses it.
+# Fails if the Go API, as CONTRIBUTING.md defines it, has changed incompatibly since the baseline.
 # Also fails if the golden file of a stored format has been edited or removed since then.
 # Exit code 77: the history lacks the baseline, so that nothing was compared.
 set -euo pipefail
@@ -8,7 +7,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=2be2391d24dcdd56d43c4a3b718029de3af0458d
+baseline=0d68a3a2dbfcb5933db886464b5b18edf8e99727
 
 # Unlike -e, --batch-check tells a missing commit from an error of git.
 found=missing
@@ -34,31 +33,22 @@ if [[ ! -f $api ]]; then
   mkdir -p bin
   mv "$old/api" "$api"
 fi
-report=$(quiet_apidiff -m "$api" "$packages")
+report=$(quiet_apidiff -m -incompatible "$api" "$packages")
 
-section() { # section HEADING: the changes below that heading of the report
-  awk -v heading="$1" '/^[A-Za-z]+ changes:$/ { inside = ($0 == heading) } inside && sub(/^- /, "")' <<<"$report"
-}
+# The API is package app, one constant, and the fields of the types in app's options.
+types='cluster\.Limits|driver\.Timeouts|provisioning\.(Settings|Capabilities)|volume\.(NameTemplate|ClaimKeys|Keys)'
+in_api="^- (\./pkg/(app\.[^,:]+|process\.ServiceAccountDir|($types)(\.[[:alnum:]]+)?)|package .*/pkg/(app|cluster|driver|process|provisioning|volume)): "
+# The methods of those types are not part of it, but apidiff spells a method like a field.
+methods=$(git grep -E '^func \([a-z]+ [A-Z][[:alnum:]]*\) [A-Z]' "$baseline" -- pkg/{cluster,driver,provisioning,volume} |
+  sed -E 's|^[^:]*:(pkg/[a-z]+)/[^:]*:func \([a-z]+ ([[:alnum:]]+)\) ([[:alnum:]]+).*|- ./\1.\2.\3: |')
 
 status=0
-incompatible=$(section 'Incompatible changes:')
-if [[ -n $incompatible ]]; then
+if incompatible=$(grep -E "$in_api" <<<"$report" | grep -v -F "$methods"); then
   echo "$incompatible"
-  echo "incompatible with ${baseline:0:7}, see CONTRIBUTING.md:"
+  echo "this breaks programs that embed ${baseline:0:7}, see CONTRIBUTING.md"
   if grep -q 'old is comparable' <<<"$incompatible"; then
     echo "  to keep a struct comparable, make its new slice, map or function field a pointer, such as *[]string"
   fi
-  if grep -q -v 'old is comparable' <<<"$incompatible"; then
-    echo "  keep the old form of a changed or removed name in the package's deprecated.go"
-  fi
-  status=1
-fi
-
-listed=$(sort -u hack/api-additions.txt)
-unlisted=$(section 'Compatible changes:' | sed 's/: added$//' | sort -u | comm -23 - <(echo "$listed"))
-if [[ -n $unlisted ]]; then
-  echo "$unlisted"
-  echo "new since ${baseline:0:7}: unexport it or move it to pkg/internal; if other programs need it, list it in hack/api-additions.txt"
   status=1
 fi
 

@@ -1,5 +1,7 @@
-// Package app is the program csi-provisioner, and the package with which a CSI driver embeds it. The
-// other packages of this module are its parts; an embedding program does not need to know them.
+// Package app is the program csi-provisioner, and the package with which a CSI driver embeds it.
+//
+// The Go API of this module is this package, the fields of the types in its options, and
+// process.ServiceAccountDir; every other name can change in any release.
 //
 // # Embedding
 //

@@ -54,7 +54,4 @@
 //   - nodescope.go limits the caches to what one node needs, with the filter of filter.go.
 //
 // deprecated.go keeps released names working.
-//
-// Access and PVFinalizers are here, not in packages of their own, because released signatures name
-// these types.
 package cluster

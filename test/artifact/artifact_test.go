@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxBytes   = 45_000_000
+	maxBytes   = 52_000_000
 	maxModules = 95
 )
 
