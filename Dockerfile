@@ -3,7 +3,7 @@
 
 # The name is spelled out in full, because podman and buildah have no default registry, and
 # Dependabot doesn't expand arguments.
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27 AS build
 ARG TARGETOS TARGETARCH TARGETVARIANT
 WORKDIR /src
 COPY go.mod go.sum LICENSE ./

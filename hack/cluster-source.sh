@@ -10,8 +10,6 @@ out=$PWD/$1 minor=$2
 shift 2
 module=hack/cluster
 version=$(sed -n 's|^\tk8s.io/kubernetes \(v[0-9.]*\).*|\1|p' hack/cluster/go.mod)
-# This builds only a Kubernetes that is too new for the installed Go. It comes from the module proxy.
-newer_toolchain=go1.27.3
 
 # Prints the latest patch release of the minor version or, until there is one, its latest pre-release.
 latest_version() {
@@ -19,7 +17,7 @@ latest_version() {
     go -C "$module" list -m -versions k8s.io/kubernetes | tr ' ' '\n' | grep -F "v$minor." | tail -n 1
 }
 
-# Writes a module like hack/cluster for another minor version, and selects a Go that can build it.
+# Writes a module like hack/cluster for another minor version.
 use_other_version() {
   local upstream
   module=$out/module
@@ -31,8 +29,7 @@ use_other_version() {
   }
   upstream=$(go -C "$module" list -m -f '{{.GoMod}}' "k8s.io/kubernetes@$version")
   sed -e 's|^module .*|module cluster|' -e "s|=> ./staging/src/\(.*\)|=> \1 v0.${version#v1.}|" "$upstream" >"$module/go.mod"
-  GOTOOLCHAIN=local go -C "$module" list -m >/dev/null 2>&1 || export GOTOOLCHAIN=$newer_toolchain
-  echo "That is Kubernetes $version, built with $(go -C "$module" env GOVERSION)."
+  echo "That is Kubernetes $version."
   go -C "$module" mod edit -require "k8s.io/kubernetes@$version"
   go -C "$module" list -mod=mod -deps "${packages[@]}" >/dev/null # writes go.sum
 }

@@ -26,7 +26,7 @@ jobs:
         fetch-depth: 0 # The upgrade tests build earlier commits.
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         cache: false
     - name: Install Helm 4, without which the swap is not tested

@@ -33,7 +33,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         cache: false # A release contains nothing that another job has compiled.
     - run: make release

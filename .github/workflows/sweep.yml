@@ -23,7 +23,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         cache: false
     - run: make ${{ matrix.target }}
@@ -47,7 +47,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         cache: false
     - run: make test-fuzz

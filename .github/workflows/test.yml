@@ -33,7 +33,7 @@ jobs:
         fetch-depth: 0 # The check of the Go API and the upgrade tests need earlier commits.
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         # The jobs would share one cache key, so only the slowest job of each push uses it.
         cache: ${{ matrix.target == 'test' }}
@@ -96,7 +96,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
     - run: hack/go.sh test -vet=off -timeout=20m -v ./test/plugin
 
@@ -116,7 +116,7 @@ jobs:
         persist-credentials: false
     - uses: actions/setup-go@v6
       with:
-        go-version: 1.26.x
+        go-version: 1.27.x
         check-latest: true
         cache: false
     - name: Remove the runner's conda, which would take precedence

@@ -33,7 +33,7 @@ var sources = fstest.MapFS{
 		-ldflags '-s -w -X main.built=$(VERSION),$(GOOS)/$(GOARCH)'
 `)},
 	"go.mod": {Data: []byte(`module example.com/provisioner
-go 1.26
+go 1.27
 require example.com/library v1.0.0
 replace example.com/library => ./library
 `)},

@@ -171,7 +171,7 @@ func (f transportFunc) RoundTrip(request *http.Request) (*http.Response, error) 
 func TestBackgroundWorkUsesItsOwnClients(t *testing.T) {
 	want := map[string][]string{
 		"Caches":     {"persistentvolumeclaims", "persistentvolumes", "storageclasses", "volumeattachments"},
-		"Gateway":    {"referencegrants"},
+		"Grants":     {"referencegrants"},
 		"Core":       {"csinodes", "discovery"},
 		"Metadata":   {"nodes", "pods", "replicasets"},
 		"Capacity":   {"csistoragecapacities"},

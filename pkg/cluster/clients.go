@@ -15,7 +15,6 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/flowcontrol"
-	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
@@ -25,7 +24,7 @@ import (
 type ClientConfig struct {
 	// Version is the version of this program, for the user agent. It may be empty.
 	Version string
-	// Provisioning limits each of the clients Core, BeforeSave, Metadata, Snapshot and Gateway
+	// Provisioning limits each of the clients Core, BeforeSave, Metadata, Snapshot and Grants
 	// (--kube-api-qps and --kube-api-burst). The limits of Deletion and Operations are derived from
 	// it. It defaults to FleetLimits.Provisioning.
 	Provisioning Limits
@@ -73,8 +72,8 @@ type Clients struct {
 	Snapshot snapclientset.Interface
 	// SnapshotPolls reads the snapshots that claims wait for. Its limits are snapshotPollLimits.
 	SnapshotPolls snapclientset.Interface
-	// Gateway is for ReferenceGrants.
-	Gateway gatewayclient.GatewayV1beta1Interface
+	// Grants is for ReferenceGrants.
+	Grants GrantsClient
 
 	// SharesElectionPriority is true for a service account in kube-system. When that account gets,
 	// creates or updates any Lease, API Priority and Fairness uses the priority level of the control
@@ -191,8 +190,8 @@ func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, yielding *http
 	if c.SnapshotPolls, err = snapclientset.NewForConfigAndClient(polls, yielding); err != nil {
 		return fmt.Errorf("snapshot poll client: %w", err)
 	}
-	if c.Gateway, err = gatewayclient.NewForConfigAndClient(jsonConfig(), yielding); err != nil {
-		return fmt.Errorf("gateway client: %w", err)
+	if c.Grants, err = newGrantsClient(jsonConfig(), yielding); err != nil {
+		return fmt.Errorf("ReferenceGrant client: %w", err)
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func TestContentTypes(t *testing.T) { //nolint:tparallel // the requests go to o
 			_, err := clients.Snapshot.SnapshotV1().VolumeSnapshots("a").Get(ctx, "b", options)
 			return err
 		}, "json"},
-		"gateway": {func() error { _, err := clients.Gateway.ReferenceGrants("a").Get(ctx, "b", options); return err }, "json"},
+		"grants": {func() error { _, err := clients.Grants.List(ctx, metav1.ListOptions{}); return err }, "json"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := tc.get(); err == nil {

@@ -68,9 +68,9 @@ func TestRESTConfigHost(t *testing.T) {
 		from Address
 		want string
 	}{
-		"one file":                                 {Address{Kubeconfigs: []string{one}}, "https://one"},
-		"a list of files is merged":                {Address{Kubeconfigs: list}, "https://list"},
-		"the master alone":                         {Address{Master: "https://master"}, "https://master"},
+		"one file":                  {Address{Kubeconfigs: []string{one}}, "https://one"},
+		"a list of files is merged": {Address{Kubeconfigs: list}, "https://list"},
+		"the master alone":          {Address{Master: "https://master"}, "https://master"},
 		"the master replaces the server of a file": {Address{Kubeconfigs: []string{one}, Master: "https://master"}, "https://master"},
 		"the master replaces the server of a list": {Address{Kubeconfigs: list, Master: "https://master"}, "https://master"},
 	} {

@@ -19,7 +19,6 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
-	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
@@ -49,8 +48,8 @@ type InformersConfig struct {
 	NoStandby bool
 	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
-	// Gateway, if set, watches ReferenceGrants for the feature gate CrossNamespaceVolumeDataSource.
-	Gateway gatewayclient.GatewayV1beta1Interface
+	// Grants, if set, watches ReferenceGrants for the feature gate CrossNamespaceVolumeDataSource.
+	Grants GrantsClient
 	// Resync is the resync period of claims and PersistentVolumes. It defaults to 15 minutes.
 	Resync time.Duration
 }
@@ -124,10 +123,10 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 			Trim: trimAttachment, Indexers: indexers(attachmentsByVolume),
 		}))
 	}
-	if cfg.Gateway != nil {
-		i.grants = collect(newTypedCache(cfg.Gateway.ReferenceGrants(metav1.NamespaceAll), CacheConfig{
+	if cfg.Grants != nil {
+		i.grants = collect(newTypedCache(cfg.Grants, CacheConfig{
 			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{},
-			Client: cfg.Gateway, Indexers: indexers(grantsByNamespace),
+			Client: cfg.Grants, Indexers: indexers(grantsByNamespace),
 		}))
 	}
 	if err := errors.Join(errs...); err != nil {

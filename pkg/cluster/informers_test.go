@@ -17,14 +17,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/cache"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
-	gatewayfake "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/fake"
-	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -408,23 +407,34 @@ func TestGrantsThatAreNotWatchedAreAnError(t *testing.T) {
 	}
 }
 
-// listing makes the informer use LIST, because the fake client cannot stream lists.
-type listing struct {
-	gatewayclient.GatewayV1beta1Interface
+// fakeGrants has a ReferenceGrant in each of two namespaces. It calls beforeList for each list, which fails with that error.
+type fakeGrants struct{ beforeList func() error }
+
+func (f fakeGrants) List(context.Context, metav1.ListOptions) (*gatewayv1beta1.ReferenceGrantList, error) {
+	if err := f.beforeList(); err != nil {
+		return nil, err
+	}
+	return &gatewayv1beta1.ReferenceGrantList{Items: []gatewayv1beta1.ReferenceGrant{
+		{Namespace: "ns", Name: "g"},
+		{Namespace: "other", Name: "g"},
+	}}, nil
 }
 
-func (listing) IsWatchListSemanticsUnSupported() bool { return true }
+func (fakeGrants) Watch(context.Context, metav1.ListOptions) (watch.Interface, error) {
+	return watch.NewFake(), nil
+}
+
+func (fakeGrants) IsWatchListSemanticsUnSupported() bool { return true }
 
 // WaitForSync waits for ReferenceGrants, so that no claim fails because its grant has not been read yet.
 func TestGrantsAreReadBeforeWorkBegins(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		gateway := gatewayfake.NewSimpleClientset(&gatewayv1beta1.ReferenceGrant{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "g"}})
-		gateway.PrependReactor("list", "referencegrants", func(clienttesting.Action) (bool, runtime.Object, error) {
+		grants := fakeGrants{beforeList: func() error {
 			time.Sleep(10 * time.Second)
-			return false, nil, nil
-		})
-		informers, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver, Gateway: listing{gateway.GatewayV1beta1()}})
+			return nil
+		}}
+		informers, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver, Grants: grants})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -447,17 +457,13 @@ func TestGrantsWithCRDInstalledLater(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var served atomic.Bool
-		gateway := gatewayfake.NewSimpleClientset(
-			&gatewayv1beta1.ReferenceGrant{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "g"}},
-			&gatewayv1beta1.ReferenceGrant{ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "g"}},
-		)
-		gateway.PrependReactor("list", "referencegrants", func(clienttesting.Action) (bool, runtime.Object, error) {
+		grants := fakeGrants{beforeList: func() error {
 			if served.Load() {
-				return false, nil, nil
+				return nil
 			}
-			return true, nil, apierrors.NewNotFound(schema.GroupResource{Resource: "referencegrants"}, "")
-		})
-		informers, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver, Gateway: listing{gateway.GatewayV1beta1()}})
+			return apierrors.NewNotFound(schema.GroupResource{Resource: "referencegrants"}, "")
+		}}
+		informers, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver, Grants: grants})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,8 +13,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
-	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -241,20 +239,6 @@ func deploymentPodEnvironment(t *testing.T, w *sidecar.World) []string {
 		Spec: template.Spec,
 	})
 	return []string{"NAMESPACE=" + w.Namespace, "POD_NAME=a-1-x"}
-}
-
-// grantTo creates a ReferenceGrant for claims of the namespace to restore snapshots.
-func (s *environment) grantTo(namespace string) {
-	s.t.Helper()
-	client := must[*gatewayclient.GatewayV1beta1Client](s.t)(gatewayclient.NewForConfig(s.Cluster.Config()))
-	grant := &gatewayv1beta1.ReferenceGrant{
-		ObjectMeta: metav1.ObjectMeta{Name: "grant"},
-		Spec: gatewayv1beta1.ReferenceGrantSpec{
-			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: gatewayv1beta1.Namespace(namespace)}},
-			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot}},
-		},
-	}
-	cluster.Create(s.t, client.ReferenceGrants(s.Namespace).Create, grant)
 }
 
 // createNamespace creates another namespace and returns its name.

@@ -243,7 +243,7 @@ func (s *environment) restoreInOtherNamespace() *corev1.PersistentVolumeClaim {
 	s.Claim(s.t, fixture.Claim("data").Class(class))
 	s.createSnapshot("snapshot", "data")
 	other := s.createNamespace()
-	s.grantTo(other)
+	s.Cluster.Grant(s.t, s.Namespace, other)
 	claim := fixture.Claim("restored").Namespace(other).Class(class).FromAbroad(wellknown.GroupSnapshot, wellknown.KindSnapshot, s.Namespace, "snapshot").Obj()
 	return cluster.Create(s.t, s.Client.CoreV1().PersistentVolumeClaims(other).Create, claim)
 }

@@ -149,7 +149,7 @@ func TestSourceWaitsForACloneInAnotherNamespace(t *testing.T) {
 	w := newCloneSource(t, c)
 	otherNamespace := newNamespace(t, c.Core)
 	caches := protectClones(t, c, w.ns)
-	(&driverEnvironment{environment: &environment{T: t, clients: c, ns: w.ns}}).grantAccess(otherNamespace)
+	controlplane.Shared(t).Grant(t, w.ns, otherNamespace)
 	await.Until(t, "grant cached", func() bool {
 		grants, err := caches.Grants(w.ns)
 		return err == nil && len(grants) == 1

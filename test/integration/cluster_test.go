@@ -17,7 +17,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
-	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
@@ -68,7 +67,7 @@ func waitForServiceAccount(t *testing.T, client kubernetes.Interface, ns string)
 // startInformers returns running, synced informers for the driver.
 func startInformers(t *testing.T, c *cluster.Clients, driver string) *cluster.Informers {
 	t.Helper()
-	return runInformers(t, cluster.InformersConfig{Client: c.Core, Driver: driver, Attachments: true, Gateway: c.Gateway})
+	return runInformers(t, cluster.InformersConfig{Client: c.Core, Driver: driver, Attachments: true, Grants: c.Grants})
 }
 
 func runInformers(t *testing.T, config cluster.InformersConfig) *cluster.Informers {
@@ -403,13 +402,7 @@ func TestGrants(t *testing.T) {
 	c := newClients(t)
 	ns := newNamespace(t, c.Core)
 	i := startInformers(t, c, "driver")
-	controlplane.Create(t, c.Gateway.ReferenceGrants(ns).Create, &gatewayv1beta1.ReferenceGrant{
-		ObjectMeta: metav1.ObjectMeta{Name: "g"},
-		Spec: gatewayv1beta1.ReferenceGrantSpec{
-			From: []gatewayv1beta1.ReferenceGrantFrom{{Group: "", Kind: "PersistentVolumeClaim", Namespace: "a"}},
-			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: "", Kind: "PersistentVolumeClaim"}},
-		},
-	})
+	controlplane.Shared(t).Grant(t, ns, "a")
 	await.Until(t, "grant cached", func() bool {
 		grants, err := i.Grants(ns)
 		return err == nil && len(grants) == 1 && grants[0].Spec.From[0].Namespace == "a"

@@ -92,7 +92,7 @@ func (g *driverEnvironment) startProcessAs(config *rest.Config, edit ...func(*ki
 	if err != nil {
 		g.Fatal(err)
 	}
-	l.caches, err = cluster.NewInformers(cluster.InformersConfig{Client: c.Core, Driver: g.ns, Attachments: true, Gateway: c.Gateway})
+	l.caches, err = cluster.NewInformers(cluster.InformersConfig{Client: c.Core, Driver: g.ns, Attachments: true, Grants: c.Grants})
 	if err != nil {
 		g.Fatal(err)
 	}

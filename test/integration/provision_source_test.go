@@ -16,7 +16,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -264,20 +263,6 @@ func TestTwoClaimsFromOneSnapshot(t *testing.T) {
 	g.waitEmpty()
 }
 
-// grantAccess creates a ReferenceGrant for claims in the namespace from to use claims and snapshots as sources.
-func (g *driverEnvironment) grantAccess(from string) {
-	g.Helper()
-	controlplane.Create(g.T, g.clients.Gateway.ReferenceGrants(g.ns).Create, &gatewayv1beta1.ReferenceGrant{
-		ObjectMeta: metav1.ObjectMeta{Name: "grant"},
-		Spec: gatewayv1beta1.ReferenceGrantSpec{
-			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: "PersistentVolumeClaim", Namespace: gatewayv1beta1.Namespace(from)}},
-			To: []gatewayv1beta1.ReferenceGrantTo{
-				{Kind: "PersistentVolumeClaim"}, {Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot},
-			},
-		},
-	})
-}
-
 // Clones and restores across namespaces need a ReferenceGrant. The snapshot is released at the end. Operations in progress
 // continue when the grant is deleted.
 func TestSourcesInAnotherNamespace(t *testing.T) {
@@ -299,7 +284,7 @@ func TestSourcesInAnotherNamespace(t *testing.T) {
 		t.Error("a source was protected without a grant")
 	}
 	remove := g.driver.Add(memdriver.FailLate("CreateVolume", codes.DeadlineExceeded, 0))
-	g.grantAccess(otherNamespace)
+	revoke := controlplane.Shared(t).Grant(t, g.ns, otherNamespace)
 	await.Until(t, "both were called", func() bool {
 		names := map[string]bool{}
 		for _, call := range g.driver.Calls("CreateVolume")[1:] {
@@ -307,9 +292,7 @@ func TestSourcesInAnotherNamespace(t *testing.T) {
 		}
 		return len(names) == 2
 	})
-	if err := g.clients.Gateway.ReferenceGrants(g.ns).Delete(t.Context(), "grant", metav1.DeleteOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	revoke()
 	calls := g.countCreates()
 	g.waitStarted("CreateVolume", calls+4)
 	remove()

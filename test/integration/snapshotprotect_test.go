@@ -102,7 +102,7 @@ func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.O
 func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	w := newSnapshotSources(t, newClients(t))
 	otherNamespace, ungranted := newNamespace(t, w.clients.Core), newNamespace(t, w.clients.Core)
-	(&driverEnvironment{environment: &environment{T: t, clients: w.clients, ns: w.ns}}).grantAccess(otherNamespace)
+	controlplane.Shared(t).Grant(t, w.ns, otherNamespace)
 	w.hasGrant = true
 	for _, name := range []string{"leftover", "used", "used-remotely", "named-remotely", "shared", "in-flight"} {
 		w.createSnapshot(name, w.ns)

@@ -153,7 +153,7 @@ func informersConfig(
 		c.Handle = provisioning.HandleOf(settings.Driver, translator)
 	}
 	if settings.CrossNamespace {
-		c.Gateway = clients.Gateway
+		c.Grants = clients.Grants
 	}
 	return c
 }

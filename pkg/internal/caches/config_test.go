@@ -9,7 +9,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/klog/v2"
-	gatewayclient "sigs.k8s.io/gateway-api/pkg/client/clientset/versioned/typed/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
@@ -23,10 +22,10 @@ import (
 // The informers don't keep their configuration, so the wiring test of package app can't read it.
 func TestEachInputReachesTheInformers(t *testing.T) {
 	t.Parallel()
-	clients := &cluster.Clients{Caches: &fake.Clientset{}, Gateway: &gatewayclient.GatewayV1beta1Client{}}
+	clients := &cluster.Clients{Caches: &fake.Clientset{}, Grants: &struct{ cluster.GrantsClient }{}}
 	sameClient := cmp.Options{
 		cmp.Comparer(func(a, b kubernetes.Interface) bool { return a == b }),
-		cmp.Comparer(func(a, b gatewayclient.GatewayV1beta1Interface) bool { return a == b }),
+		cmp.Comparer(func(a, b cluster.GrantsClient) bool { return a == b }),
 	}
 
 	// Resync keeps its default, and the next test covers Handle.
@@ -58,7 +57,7 @@ func TestEachInputReachesTheInformers(t *testing.T) {
 			FromWatchCache:      on["node"],
 		}
 		if on["grants"] {
-			want.Gateway = clients.Gateway
+			want.Grants = clients.Grants
 		}
 		if diff := cmp.Diff(want, informersConfig(o, clients, settings, nil), sameClient); diff != "" {
 			t.Fatalf("with %v (-want +got):\n%s", on, diff)
