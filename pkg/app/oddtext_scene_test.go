@@ -134,14 +134,14 @@ func leaseOf(pod string) coordinationv1.LeaseSpec {
 
 func newShop() *shop {
 	s := &shop{}
-	s.add(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+	s.add(&corev1.Namespace{Name: "shop"})
 	s.add(fixture.Node("node", map[string]string{"zone": "a"}))
 	s.add(fixture.Class("plain").Provisioner(shopDriver).Obj())
 	s.add(fixture.Class("late").Provisioner(shopDriver).WaitForFirstConsumer().Obj())
 	s.add(fixture.Class("kept").Provisioner(shopDriver).Annotation(wellknown.AnnDeleteDelay, "72h").Obj())
 	s.add(fixture.Class("down").Provisioner(downDriver).Obj())
-	s.add(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "leader"}, Spec: sidecarSpec(shopDriver)})
-	s.add(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "csi-example-com"}, Spec: leaseOf("leader")})
+	s.add(&corev1.Pod{Namespace: "storage", Name: "leader", Spec: sidecarSpec(shopDriver)})
+	s.add(&coordinationv1.Lease{Namespace: "storage", Name: "csi-example-com", Spec: leaseOf("leader")})
 
 	s.addWaitingClaims()
 	s.addVolumes()

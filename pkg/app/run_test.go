@@ -106,8 +106,8 @@ var versions atomic.Int64
 func heldBy(holder string) *coordinationv1.Lease {
 	seconds, now := int32(3*3600), metav1.NowMicro()
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: election.LeaseName(memdriver.DefaultName), ResourceVersion: fmt.Sprint(versions.Add(1))},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &now, AcquireTime: &now},
+		Namespace: "ns", Name: election.LeaseName(memdriver.DefaultName), ResourceVersion: fmt.Sprint(versions.Add(1)),
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &now, AcquireTime: &now},
 	}
 }
 

@@ -17,7 +17,6 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/rest"
 
@@ -91,16 +90,14 @@ func (m *simulation) addRemainsOfNode() {
 	m.add(
 		m.releasedPV("lost", "lost"),
 		inTree,
-		&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
+		&coordinationv1.Lease{
 			Namespace: values["--leader-election-namespace"],
 			Name:      "lost",
-			Labels:    map[string]string{wellknown.LabelOperationsOf: driver, wellknown.LabelOperationsNode: "lost"},
-		}},
-		&storagev1.CSIStorageCapacity{ObjectMeta: metav1.ObjectMeta{
+			Labels:    map[string]string{wellknown.LabelOperationsOf: driver, wellknown.LabelOperationsNode: "lost"}},
+		&storagev1.CSIStorageCapacity{
 			Namespace: values["NAMESPACE"],
 			Name:      "lost",
-			Labels:    map[string]string{wellknown.LabelDriverName: driver, wellknown.LabelManagedBy: capacity.ManagedBy("lost")},
-		}},
+			Labels:    map[string]string{wellknown.LabelDriverName: driver, wellknown.LabelManagedBy: capacity.ManagedBy("lost")}},
 	)
 }
 

@@ -136,7 +136,7 @@ func TestRun(t *testing.T) {
 	deleting := pv("deleting", driverName, "deleted", corev1.VolumeReleased)
 	deleting.DeletionTimestamp = &metav1.Time{Time: time.Unix(1, 0)}
 	deleting.Spec.ClaimRef = &corev1.ObjectReference{Namespace: "ns", Name: "c"}
-	inTree := corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "migrated"}, Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeBound}}
+	inTree := corev1.PersistentVolume{Name: "migrated", Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeBound}}
 	inTree.Spec.GCEPersistentDisk = &corev1.GCEPersistentDiskVolumeSource{PDName: "disk"}
 	for name, tc := range map[string]struct {
 		world  world
@@ -204,7 +204,7 @@ func TestRun(t *testing.T) {
 			want: Report{
 				Volumes: 1, PersistentVolumes: 1, Missing: []PersistentVolume{{Name: "1", VolumeID: "/group/disk"}},
 				Unaccounted: []Volume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}},
-				InUse:       []UsedVolume{{Volume: Volume{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}, Resembles: "1"}},
+				InUse:       []UsedVolume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true, Resembles: "1"}},
 			},
 		},
 		"a node lists its own volumes": {

@@ -65,7 +65,7 @@ func (s *script) list(_ context.Context, o metav1.ListOptions) (runtime.Object, 
 	if s.away.Load() {
 		return nil, errors.New("no connection")
 	}
-	return &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.FormatInt(s.version.Load(), 10)}}, nil
+	return &corev1.PersistentVolumeList{ResourceVersion: strconv.FormatInt(s.version.Load(), 10)}, nil
 }
 
 func (s *script) watch(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
@@ -90,7 +90,7 @@ func (s *script) watch(ctx context.Context, o metav1.ListOptions) (watch.Interfa
 }
 
 func atVersion(n int64) *corev1.PersistentVolume {
-	return &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv", ResourceVersion: strconv.FormatInt(n, 10)}}
+	return &corev1.PersistentVolume{Name: "pv", ResourceVersion: strconv.FormatInt(n, 10)}
 }
 
 // A standby becomes the leader while its watch is interrupted. Its cache has caught up when an event or a bookmark has the resource

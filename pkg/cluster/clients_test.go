@@ -76,7 +76,7 @@ func TestClientsShareOneConnection(t *testing.T) {
 	for own, want := range map[bool]int32{false: 1, true: 2} {
 		var connections atomic.Int32
 		clients, err := NewClients(&rest.Config{
-			Host: server.URL, TLSClientConfig: rest.TLSClientConfig{Insecure: true},
+			Host: server.URL, Insecure: true,
 			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 				connections.Add(1)
 				return (&net.Dialer{}).DialContext(ctx, network, address)
@@ -217,7 +217,7 @@ func TestWritesAreBounded(t *testing.T) {
 		}
 		for range 2 * maxWrites {
 			go func() {
-				claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "c"}}
+				claim := &corev1.PersistentVolumeClaim{Name: "c"}
 				if _, err := clients.Core.CoreV1().PersistentVolumeClaims("a").Update(t.Context(), claim, metav1.UpdateOptions{}); err == nil {
 					t.Error("the server's refusal got lost")
 				}

@@ -79,7 +79,7 @@ func TestDecodeWatchEvents(t *testing.T) {
 	want := []watch.Event{
 		{Type: watch.Added, Object: first},
 		{Type: watch.Deleted, Object: second},
-		{Type: watch.Error, Object: &metav1.Status{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"}, Code: 410}},
+		{Type: watch.Error, Object: &metav1.Status{APIVersion: "v1", Kind: "Status", Code: 410}},
 	}
 	var data bytes.Buffer
 	stream := info.StreamSerializer

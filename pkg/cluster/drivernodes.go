@@ -7,7 +7,6 @@ import (
 	"time"
 
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 )
@@ -48,7 +47,7 @@ func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, e
 				return obj, nil
 			}
 			kept := &storagev1.CSINode{
-				ObjectMeta: metav1.ObjectMeta{Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion},
+				Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion,
 			}
 			if hasDriver(node) {
 				kept.Spec.Drivers = []storagev1.CSINodeDriver{{Name: driver}}

@@ -16,7 +16,7 @@ import (
 )
 
 func csiNode(name string, drivers ...string) *storagev1.CSINode {
-	node := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"a": "b"}}}
+	node := &storagev1.CSINode{Name: name, Annotations: map[string]string{"a": "b"}}
 	for _, driver := range drivers {
 		node.Spec.Drivers = append(node.Spec.Drivers, storagev1.CSINodeDriver{Name: driver, NodeID: name, TopologyKeys: []string{"host"}})
 	}

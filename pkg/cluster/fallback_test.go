@@ -36,7 +36,7 @@ func behindBalancer(t *testing.T, serve func(connection int32, w http.ResponseWr
 		server.Close()
 	})
 	clients, err := NewClients(&rest.Config{
-		Host: "https://localhost", TLSClientConfig: rest.TLSClientConfig{Insecure: true},
+		Host: "https://localhost", Insecure: true,
 		Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
 	}, ClientConfig{OperationsConnection: true})
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
@@ -37,7 +36,7 @@ type authorizer struct {
 // newAuthorizer returns an API server with one PersistentVolume that grants these verbs.
 func newAuthorizer(granted string) *authorizer {
 	a := &authorizer{granted: granted, Clientset: fake.NewClientset(&corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: "pv", UID: "u", ResourceVersion: "7", Labels: map[string]string{"user": "data"}, Finalizers: []string{"other"}},
+		Name: "pv", UID: "u", ResourceVersion: "7", Labels: map[string]string{"user": "data"}, Finalizers: []string{"other"},
 	})}
 	a.PrependReactor("*", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
 		verb := action.GetVerb()
@@ -347,7 +346,7 @@ func TestUpdatePVFinalizer(t *testing.T) {
 // A patch for one resource version is not retried after a conflict.
 func TestPatchPVFinalizerOfOneVersion(t *testing.T) {
 	t.Parallel()
-	client := fake.NewClientset(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv", UID: "u"}})
+	client := fake.NewClientset(&corev1.PersistentVolume{Name: "pv", UID: "u"})
 	var body string
 	patches := 0
 	client.PrependReactor("patch", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
@@ -414,7 +413,7 @@ func TestPatchPVFinalizer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			client := fake.NewClientset(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv", UID: "u"}})
+			client := fake.NewClientset(&corev1.PersistentVolume{Name: "pv", UID: "u"})
 			patches := refuse(&client.Fake, "patch", tc.times, tc.err)
 			err := PatchPVFinalizer(t.Context(), client, FinalizerPatch{PV: "pv", UID: tc.uid, Finalizer: "x", Remove: tc.remove})
 			if !errors.Is(err, tc.wantErr) {

@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
@@ -110,7 +109,7 @@ func (s *listRecorder) newInformers(t *testing.T, cfg InformersConfig) *Informer
 	t.Helper()
 	s.api = fakeapi.NewTransport()
 	s.lists = map[string][]listKind{}
-	if err := s.api.Tracker().Add(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}); err != nil {
+	if err := s.api.Tracker().Add(&corev1.PersistentVolume{Name: "pv"}); err != nil {
 		t.Fatal(err)
 	}
 

@@ -52,11 +52,9 @@ func running(t *testing.T, cfg InformersConfig, objects ...runtime.Object) (*Inf
 
 func claimFrom(namespace, name string, ref *corev1.TypedObjectReference, provisioner string) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: namespace, Name: name, UID: uidOf(namespace, name),
-			Annotations: map[string]string{wellknown.AnnStorageProvisioner: provisioner},
-		},
-		Spec: corev1.PersistentVolumeClaimSpec{DataSourceRef: ref},
+		Namespace: namespace, Name: name, UID: uidOf(namespace, name),
+		Annotations: map[string]string{wellknown.AnnStorageProvisioner: provisioner},
+		Spec:        corev1.PersistentVolumeClaimSpec{DataSourceRef: ref},
 	}
 }
 
@@ -84,15 +82,15 @@ func TestReadingTheCaches(t *testing.T) {
 	ref := &corev1.TypedObjectReference{Kind: wellknown.KindClaim, Name: "origin", Namespace: &there}
 	attachment := func(name, pv string) *storagev1.VolumeAttachment {
 		return &storagev1.VolumeAttachment{
-			ObjectMeta: metav1.ObjectMeta{Name: name},
-			Spec:       storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pv}},
+			Name: name,
+			Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pv}},
 		}
 	}
-	inline := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: "inline"}}
+	inline := &storagev1.VolumeAttachment{Name: "inline"}
 	informers, _ := running(t, InformersConfig{Attachments: true},
 		claimFrom("b", "ours", ref, testDriver), claimFrom("a", "foreign", ref, "other.test"), claimFrom("a", "plain", nil, "other.test"),
-		fullPV("other.test"), &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: volume}},
-		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "slow"}}, &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "fast"}},
+		fullPV("other.test"), &corev1.PersistentVolume{Name: volume},
+		&storagev1.StorageClass{Name: "slow"}, &storagev1.StorageClass{Name: "fast"},
 		attachment("x", volume), attachment("y", volume), attachment("z", "pv-2"), inline)
 
 	clones := informers.ClaimsBySource(source.ClaimKey("there", "origin"))
@@ -153,11 +151,11 @@ func TestPVsByClaimName(t *testing.T) {
 func TestPVsByHandle(t *testing.T) {
 	t.Parallel()
 	csi := func(name, driver, handle string) *corev1.PersistentVolume {
-		pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		pv := &corev1.PersistentVolume{Name: name}
 		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: driver, VolumeHandle: handle}
 		return pv
 	}
-	disk := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "static-disk"}} // names no driver
+	disk := &corev1.PersistentVolume{Name: "static-disk"} // names no driver
 	disk.Spec.GCEPersistentDisk = &corev1.GCEPersistentDiskVolumeSource{PDName: "h"}
 	others := csi("others", testDriver, "h")
 	others.Annotations = map[string]string{wellknown.AnnProvisionedBy: "other.test"}

@@ -55,5 +55,5 @@ func yieldPage[T any](answer page, yield func(*T, error) bool) (runtime.Object, 
 		}
 		return nil
 	})
-	return &metav1.List{ListMeta: metav1.ListMeta{Continue: answer.GetContinue()}}, err
+	return &metav1.List{Continue: answer.GetContinue()}, err
 }

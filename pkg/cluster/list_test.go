@@ -26,8 +26,8 @@ func TestItems(t *testing.T) {
 				return nil, apierrors.NewResourceExpired("expired")
 			}
 			return &corev1.NodeList{
-				ListMeta: metav1.ListMeta{Continue: map[string]string{"a": "b", "b": "c"}[node]},
-				Items:    []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: node}}},
+				Continue: map[string]string{"a": "b", "b": "c"}[node],
+				Items:    []corev1.Node{{Name: node}},
 			}, nil
 		}
 		for node, err := range Items[corev1.Node](t.Context(), list) {

@@ -10,7 +10,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer/protobuf"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -35,7 +34,7 @@ func encodeVolumes(tb testing.TB, list *corev1.PersistentVolumeList) []byte {
 func FuzzListReader(f *testing.F) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, items := range [][]corev1.PersistentVolume{nil, {{}}, {*fullPV(testDriver), *atVersion(3)}} {
-		valid := encodeVolumes(f, &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: "7", Continue: "next"}, Items: items})[len(protobufMagic):]
+		valid := encodeVolumes(f, &corev1.PersistentVolumeList{ResourceVersion: "7", Continue: "next", Items: items})[len(protobufMagic):]
 		f.Add(valid)
 		f.Add(slices.Concat(valid, valid))
 		for range 200 {

@@ -13,7 +13,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/internalversion"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/scheme"
@@ -26,7 +25,7 @@ func TestListReader(t *testing.T) {
 	c := &Cache{trim: newTrimmer(testDriver, "").pv}
 	reader := &listReader{example: &corev1.PersistentVolume{}}
 	for _, items := range [][]corev1.PersistentVolume{nil, {*fullPV(testDriver), *fullPV("other.test"), *atVersion(3)}} {
-		whole := &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: "7"}, Items: items}
+		whole := &corev1.PersistentVolumeList{ResourceVersion: "7", Items: items}
 		want, err := c.trimList(whole.DeepCopy())
 		if err != nil {
 			t.Fatal(err)
@@ -75,9 +74,9 @@ func TestPagesAreSizedInBytes(t *testing.T) {
 				from, _ := strconv.Atoi(r.FormValue("continue"))
 				limit, _ := strconv.Atoi(r.FormValue("limit"))
 				limits <- limit
-				page := &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: "7"}}
+				page := &corev1.PersistentVolumeList{ResourceVersion: "7"}
 				for i := from; i < min(from+limit, volumes); i++ {
-					page.Items = append(page.Items, corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("pv-", i), Annotations: padding}})
+					page.Items = append(page.Items, corev1.PersistentVolume{Name: fmt.Sprint("pv-", i), Annotations: padding})
 				}
 				if from+limit < volumes {
 					page.Continue = strconv.Itoa(from + limit)

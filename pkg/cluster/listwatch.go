@@ -101,7 +101,7 @@ func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
 		return nil, err
 	}
 	trimmed := &internalversion.List{
-		ListMeta: metav1.ListMeta{ResourceVersion: listMeta.GetResourceVersion(), Continue: listMeta.GetContinue()},
+		ResourceVersion: listMeta.GetResourceVersion(), Continue: listMeta.GetContinue(),
 	}
 	err = meta.EachListItemWithAlloc(page, func(item runtime.Object) error { return c.addTrimmed(trimmed, item) })
 	return trimmed, err

@@ -48,7 +48,7 @@ func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Objec
 		s.expirePage = false
 		return nil, apierrors.NewResourceExpired("compacted")
 	}
-	list := &corev1.PersistentVolumeList{ListMeta: metav1.ListMeta{ResourceVersion: strconv.Itoa(s.version)}}
+	list := &corev1.PersistentVolumeList{ResourceVersion: strconv.Itoa(s.version)}
 	if o.Limit != 1 {
 		s.lists = append(s.lists, o.ResourceVersion)
 	}
@@ -61,7 +61,7 @@ func (s *oldServer) List(_ context.Context, o metav1.ListOptions) (runtime.Objec
 		to, list.Continue = next, strconv.Itoa(next)
 	}
 	for i := from; i < to; i++ {
-		list.Items = append(list.Items, corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("pv-", i)}})
+		list.Items = append(list.Items, corev1.PersistentVolume{Name: fmt.Sprint("pv-", i)})
 	}
 	s.sent += int64(len(list.Items))
 	s.mostUntrimmed = max(s.mostUntrimmed, s.sent-s.trimmed.Load())

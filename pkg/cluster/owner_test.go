@@ -20,8 +20,8 @@ import (
 
 func partial(apiVersion, kind, name string, owners ...metav1.OwnerReference) *metav1.PartialObjectMetadata {
 	return &metav1.PartialObjectMetadata{
-		TypeMeta:   metav1.TypeMeta{APIVersion: apiVersion, Kind: kind},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: uidOf("ns", name), OwnerReferences: owners},
+		APIVersion: apiVersion, Kind: kind,
+		Namespace: "ns", Name: name, UID: uidOf("ns", name), OwnerReferences: owners,
 	}
 }
 

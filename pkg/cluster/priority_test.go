@@ -38,7 +38,7 @@ func clientsServedBy(t *testing.T, serve func(*http.Request) int) *Clients {
 func updateLease(ctx context.Context, client kubernetes.Interface, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	lease := &coordinationv1.Lease{Name: name}
 	_, err := client.CoordinationV1().Leases("default").Update(ctx, lease, metav1.UpdateOptions{})
 	return err
 }

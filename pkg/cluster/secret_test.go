@@ -19,7 +19,7 @@ func secretServer(t *testing.T) kubernetes.Interface {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(corev1.Secret{
-			TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
+			APIVersion: "v1", Kind: "Secret",
 			StringData: map[string]string{"plain": "hunter2"}, Data: map[string][]byte{"key": []byte("x")},
 		})
 	}))

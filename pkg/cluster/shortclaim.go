@@ -153,7 +153,7 @@ func (k claimShapeKey) newShape(request resource.Quantity) *claimShape {
 		phase:       corev1.PersistentVolumeClaimPhase(k.phase),
 	}
 	if k.request != absent {
-		shape.requests = corev1.ResourceList{corev1.ResourceStorage: request.DeepCopy()}
+		shape.requests = corev1.ResourceList{corev1.ResourceStorage: request}
 	}
 	for annotation, value := range map[string]string{
 		wellknown.AnnStorageProvisioner:     k.provisioner,
@@ -188,13 +188,11 @@ func (s *shortClaim) GetObjectMeta() metav1.Object {
 // claim converts s back to a PersistentVolumeClaim, whose maps and pointers are shared and read-only.
 func (s *shortClaim) claim() *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:       s.namespace,
-			Name:            s.name,
-			UID:             types.UID(s.uid),
-			ResourceVersion: s.resourceVersion,
-			Annotations:     s.annotations,
-		},
+		Namespace:       s.namespace,
+		Name:            s.name,
+		UID:             types.UID(s.uid),
+		ResourceVersion: s.resourceVersion,
+		Annotations:     s.annotations,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			VolumeName:       s.volumeName,
 			StorageClassName: s.class,

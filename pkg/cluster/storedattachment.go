@@ -51,13 +51,11 @@ func asAttachment(obj any) *storagev1.VolumeAttachment {
 		return nil
 	}
 	attachment := &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{
-			Name:              s.name,
-			UID:               types.UID(s.uid),
-			ResourceVersion:   s.resourceVersion,
-			DeletionTimestamp: s.deletion,
-		},
-		Spec: storagev1.VolumeAttachmentSpec{Attacher: s.attacher.Value(), NodeName: s.node.Value()},
+		Name:              s.name,
+		UID:               types.UID(s.uid),
+		ResourceVersion:   s.resourceVersion,
+		DeletionTimestamp: s.deletion,
+		Spec:              storagev1.VolumeAttachmentSpec{Attacher: s.attacher.Value(), NodeName: s.node.Value()},
 	}
 	if s.volume != "" {
 		attachment.Spec.Source.PersistentVolumeName = new(s.volume)

@@ -31,19 +31,17 @@ const (
 func fullClaim(provisioner string) *corev1.PersistentVolumeClaim {
 	class, mode, vac, group, namespace := "fast", corev1.PersistentVolumeBlock, "gold", wellknown.GroupSnapshot, "elsewhere"
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "ns", Name: "c", UID: "a1b2", ResourceVersion: "7", Generation: 3,
-			Labels: map[string]string{"app": "x"},
-			Annotations: map[string]string{
-				wellknown.AnnStorageProvisioner: provisioner, wellknown.AnnBetaStorageProvisioner: provisioner,
-				wellknown.AnnBetaStorageClass: "slow", wellknown.AnnSelectedNode: "n", wellknown.AnnLastApplied: strings.Repeat("x", 1000),
-				"users": "data",
-			},
-			DeletionTimestamp: &metav1.Time{Time: time.Unix(1, 0)},
-			Finalizers:        []string{"kubernetes.io/pvc-protection", wellknown.FinalizerCloneSource},
-			ManagedFields:     []metav1.ManagedFieldsEntry{{Manager: "m"}},
-			OwnerReferences:   []metav1.OwnerReference{{Name: "o"}},
+		Namespace: "ns", Name: "c", UID: "a1b2", ResourceVersion: "7", Generation: 3,
+		Labels: map[string]string{"app": "x"},
+		Annotations: map[string]string{
+			wellknown.AnnStorageProvisioner: provisioner, wellknown.AnnBetaStorageProvisioner: provisioner,
+			wellknown.AnnBetaStorageClass: "slow", wellknown.AnnSelectedNode: "n", wellknown.AnnLastApplied: strings.Repeat("x", 1000),
+			"users": "data",
 		},
+		DeletionTimestamp: &metav1.Time{Time: time.Unix(1, 0)},
+		Finalizers:        []string{"kubernetes.io/pvc-protection", wellknown.FinalizerCloneSource},
+		ManagedFields:     []metav1.ManagedFieldsEntry{{Manager: "m"}},
+		OwnerReferences:   []metav1.OwnerReference{{Name: "o"}},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeName: "pvc-a1b2",
 			StorageClassName: &class, VolumeMode: &mode, VolumeAttributesClassName: &vac,
@@ -80,14 +78,12 @@ func TestTrimForeignClaim(t *testing.T) {
 	t.Parallel()
 	full := fullClaim("other.test")
 	want := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace: "ns", Name: "c", UID: "a1b2", ResourceVersion: "7",
-			Annotations: map[string]string{
-				wellknown.AnnStorageProvisioner: "other.test", wellknown.AnnBetaStorageProvisioner: "other.test",
-				wellknown.AnnBetaStorageClass: "slow",
-			},
-			DeletionTimestamp: full.DeletionTimestamp, Finalizers: []string{wellknown.FinalizerCloneSource},
+		Namespace: "ns", Name: "c", UID: "a1b2", ResourceVersion: "7",
+		Annotations: map[string]string{
+			wellknown.AnnStorageProvisioner: "other.test", wellknown.AnnBetaStorageProvisioner: "other.test",
+			wellknown.AnnBetaStorageClass: "slow",
 		},
+		DeletionTimestamp: full.DeletionTimestamp, Finalizers: []string{wellknown.FinalizerCloneSource},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			VolumeName: "pvc-a1b2", StorageClassName: full.Spec.StorageClassName, VolumeMode: full.Spec.VolumeMode,
 			Resources:  corev1.VolumeResourceRequirements{Requests: full.Spec.Resources.Requests},
@@ -129,7 +125,7 @@ func TestTrimKeepsMissingValues(t *testing.T) {
 func TestTrimByOwner(t *testing.T) {
 	t.Parallel()
 	annotated := func(key, value string) *corev1.PersistentVolumeClaim {
-		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: value, "users": "data"}}}
+		return &corev1.PersistentVolumeClaim{Annotations: map[string]string{key: value, "users": "data"}}
 	}
 	marked := annotated(wellknown.AnnStorageProvisioner, "other.test")
 	marked.Finalizers = []string{wellknown.FinalizerProvisioningInProgress}
@@ -243,16 +239,14 @@ func TestTrimOwnBoundClaim(t *testing.T) {
 
 func fullPV(driver string) *corev1.PersistentVolume {
 	return &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
-			Annotations: map[string]string{
-				wellknown.AnnProvisionedBy: driver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
-				wellknown.AnnDeleteDelay: "1h", wellknown.AnnLastApplied: "x", "users": "data",
-			},
-			Labels:        map[string]string{"users": "data"},
-			Finalizers:    []string{wellknown.FinalizerPV},
-			ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "m"}},
+		Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
+		Annotations: map[string]string{
+			wellknown.AnnProvisionedBy: driver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
+			wellknown.AnnDeleteDelay: "1h", wellknown.AnnLastApplied: "x", "users": "data",
 		},
+		Labels:        map[string]string{"users": "data"},
+		Finalizers:    []string{wellknown.FinalizerPV},
+		ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "m"}},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:    corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, MountOptions: []string{"noatime"},
@@ -277,14 +271,12 @@ func fullPV(driver string) *corev1.PersistentVolume {
 func TestPVs(t *testing.T) {
 	t.Parallel()
 	own := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
-			Annotations: map[string]string{
-				wellknown.AnnProvisionedBy: testDriver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
-				wellknown.AnnDeleteDelay: "1h",
-			},
-			Finalizers: []string{wellknown.FinalizerPV},
+		Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
+		Annotations: map[string]string{
+			wellknown.AnnProvisionedBy: testDriver, wellknown.AnnDeletionSecretName: "s", wellknown.AnnDeletionSecretNamespace: "",
+			wellknown.AnnDeleteDelay: "1h",
 		},
+		Finalizers: []string{wellknown.FinalizerPV},
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{
 				Driver: testDriver, VolumeHandle: "h", VolumeAttributes: map[string]string{"server": "nas", "subdir": "d", wellknown.AttributeIdentity: "1-2-x"},
@@ -296,13 +288,13 @@ func TestPVs(t *testing.T) {
 		},
 		Status: fullPV("").Status,
 	}
-	inTree := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: testInTree}}}
-	migrated := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnMigratedTo: testDriver}}}
+	inTree := &corev1.PersistentVolume{Annotations: map[string]string{wellknown.AnnProvisionedBy: testInTree}}
+	migrated := &corev1.PersistentVolume{Annotations: map[string]string{wellknown.AnnMigratedTo: testDriver}}
 	static := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: corev1.PersistentVolumeSource{
 		CSI: &corev1.CSIPersistentVolumeSource{Driver: testDriver},
 	}}}
 	foreign := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: "pvc-a1b2", UID: "u", ResourceVersion: "7"},
+		Name: "pvc-a1b2", UID: "u", ResourceVersion: "7",
 		Spec: corev1.PersistentVolumeSpec{
 			PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: "other.test"}},
 			ClaimRef:               &corev1.ObjectReference{APIVersion: "v1", Kind: wellknown.KindClaim, Namespace: "ns", Name: "c", UID: "a1b2"},
@@ -315,7 +307,7 @@ func TestPVs(t *testing.T) {
 		"migrated to us is whole":             {migrated.DeepCopy(), migrated},
 		"made by hand for us is whole":        {static.DeepCopy(), static},
 		"another driver's is only a name":     {fullPV("other.test"), foreign},
-		"one without a claim or driver, too":  {&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}}},
+		"one without a claim or driver, too":  {&corev1.PersistentVolume{Name: "nfs"}, &corev1.PersistentVolume{Name: "nfs"}},
 		"another driver's whose claim is old": {withClaimUID(fullPV("other.test"), "zzzz"), withClaimUID(foreign.DeepCopy(), "zzzz")},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -341,13 +333,13 @@ func TestTrimAttachment(t *testing.T) {
 	t.Parallel()
 	volume := "pv"
 	got := mustTrim(t, trimAttachment, &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{Name: "a", UID: "u", ResourceVersion: "7", Annotations: map[string]string{"x": "y"}},
-		Spec:       storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
-		Status:     storagev1.VolumeAttachmentStatus{Attached: true, AttachmentMetadata: map[string]string{"x": "y"}},
+		Name: "a", UID: "u", ResourceVersion: "7", Annotations: map[string]string{"x": "y"},
+		Spec:   storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
+		Status: storagev1.VolumeAttachmentStatus{Attached: true, AttachmentMetadata: map[string]string{"x": "y"}},
 	})
 	want := &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{Name: "a", UID: "u", ResourceVersion: "7"},
-		Spec:       storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
+		Name: "a", UID: "u", ResourceVersion: "7",
+		Spec: storagev1.VolumeAttachmentSpec{Attacher: testDriver, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &volume}},
 	}
 	if diff := cmp.Diff(want, asAttachment(got)); diff != "" {
 		t.Errorf("attachment (-want +got):\n%s", diff)

@@ -169,7 +169,7 @@ func (l *Leader) tryAcquire(ctx context.Context) (*coordinationv1.Lease, error) 
 // or nil if it has to be created.
 func (l *Leader) writeAsHolder(ctx context.Context, lease *coordinationv1.Lease) (*coordinationv1.Lease, error) {
 	now := time.Now()
-	next := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: l.cfg.Namespace, Name: l.name}}
+	next := &coordinationv1.Lease{Namespace: l.cfg.Namespace, Name: l.name}
 	if lease != nil {
 		next = lease.DeepCopy()
 	}
@@ -244,7 +244,7 @@ func (l *Leader) recordEvent(lease *coordinationv1.Lease, message string) {
 		return
 	}
 	subject := &coordinationv1.Lease{
-		TypeMeta:   metav1.TypeMeta{APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease"},
+		APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease",
 		ObjectMeta: lease.ObjectMeta,
 	}
 	l.cfg.Events.Eventf(subject, corev1.EventTypeNormal, "LeaderElection", "%s %s", l.cfg.Identity, message)

@@ -75,10 +75,8 @@ func (r *componentRecorder) AnnotatedEventf(
 
 	now := metav1.Now()
 	event := &corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:   cmp.Or(ref.Namespace, metav1.NamespaceDefault),
-			Annotations: annotations,
-		},
+		Namespace:           cmp.Or(ref.Namespace, metav1.NamespaceDefault),
+		Annotations:         annotations,
 		InvolvedObject:      *ref,
 		Reason:              reason,
 		Message:             message,

@@ -129,8 +129,8 @@ func withoutRepeats(w *Writer) { w.repeats.limiter = flowcontrol.NewFakeNeverRat
 
 func TestWhatCountsAsARepeat(t *testing.T) {
 	withEventStore(t, withoutRepeats, func(t *testing.T, s *eventStore) {
-		claim, pod := eventClaim("c"), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "sidecar"}}
-		pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}
+		claim, pod := eventClaim("c"), &corev1.Pod{Namespace: "ns", Name: "sidecar"}
+		pv := &corev1.PersistentVolume{Name: "pv"}
 		for _, tc := range []struct {
 			object          runtime.Object
 			reason, message string

@@ -57,7 +57,7 @@ func (w *written) react(action clienttesting.Action) (bool, runtime.Object, erro
 		return true, event, nil
 	case clienttesting.PatchActionImpl:
 		w.lines = append(w.lines, patched(action.GetPatch()))
-		return true, &corev1.Event{ObjectMeta: metav1.ObjectMeta{Name: action.GetName(), Namespace: action.GetNamespace()}, Count: 2}, nil
+		return true, &corev1.Event{Name: action.GetName(), Namespace: action.GetNamespace(), Count: 2}, nil
 	}
 	return false, nil, nil
 }
@@ -118,7 +118,7 @@ func eventTest(t *testing.T, fail func(n int) error, test func(b bubble)) {
 }
 
 func eventClaim(name string) *corev1.PersistentVolumeClaim {
-	return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(name)}}
+	return &corev1.PersistentVolumeClaim{Namespace: "ns", Name: name, UID: types.UID(name)}
 }
 
 func TestAnEventIsWrittenAndLogged(t *testing.T) {
@@ -145,7 +145,7 @@ func TestTheFieldsOfAnEvent(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- events.Run(ctx) }()
 		events.Recorder("us").AnnotatedEventf(eventClaim("c"), map[string]string{"a": "b"}, corev1.EventTypeWarning, "ProvisioningFailed", "no")
-		events.Recorder("us").Event(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}}, corev1.EventTypeWarning, "VolumeFailedDelete", "no")
+		events.Recorder("us").Event(&corev1.PersistentVolume{Name: "pv"}, corev1.EventTypeWarning, "VolumeFailedDelete", "no")
 		if err := events.Flush(ctx); err != nil {
 			t.Fatal(err)
 		}

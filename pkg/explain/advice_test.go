@@ -231,7 +231,7 @@ func TestPodThatStartedBeforeItsPVC(t *testing.T) {
 
 func attachRequired(required bool) func(*scene) {
 	return func(s *scene) {
-		put(s, "csidrivers", &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}, Spec: storagev1.CSIDriverSpec{AttachRequired: &required}})
+		put(s, "csidrivers", &storagev1.CSIDriver{Name: driverName, Spec: storagev1.CSIDriverSpec{AttachRequired: &required}})
 	}
 }
 

@@ -23,8 +23,8 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 		return nil, err
 	}
 	expl := &ClaimExplanation{
-		Claim:       claim,
-		Explanation: Explanation{selectedNode: volume.SelectedNode(claim), clock: x.clock},
+		Claim:        claim,
+		selectedNode: volume.SelectedNode(claim), clock: x.clock,
 	}
 
 	if err := x.explainClaim(ctx, expl); err != nil {

@@ -29,8 +29,8 @@ func (inv *invocation) explainLimited(ctx context.Context, forbiddenErr error) (
 	}
 
 	expl := &ClaimExplanation{
-		Claim:       claim,
-		Explanation: Explanation{Answer: answerUnknown, clock: inv.clock},
+		Claim:  claim,
+		Answer: answerUnknown, clock: inv.clock,
 	}
 	expl.addClusterCheck("ClusterReadable", "the objects that the sidecar reads can be read", CheckUnknown,
 		"only the PVC's namespace was read; the full checks need the ClusterRole of explain-rights.yaml")
@@ -58,13 +58,13 @@ func (inv *invocation) limitedClaimFacts(
 		Claim:    claim,
 		ClassErr: forbiddenErr,
 		PVErr:    forbiddenErr,
-	}
-	facts.RecordsErr = forbiddenErr
-	facts.Sidecar = locate.Health{
-		State: locate.Unknown,
-		Cause: "no failure is recorded, and you are not allowed to see the sidecar: " +
-			"ask an administrator to run " + hint.Plugin("status"),
-	}
+
+		RecordsErr: forbiddenErr,
+		Sidecar: locate.Health{
+			State: locate.Unknown,
+			Cause: "no failure is recorded, and you are not allowed to see the sidecar: " +
+				"ask an administrator to run " + hint.Plugin("status"),
+		}}
 	if claim.DeletionTimestamp == nil {
 		return facts, nil
 	}

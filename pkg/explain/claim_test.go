@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -96,7 +95,7 @@ func TestOperationsElsewhereAreNotDenied(t *testing.T) {
 	left := func(namespace, node string) []operations.Record {
 		op := &operations.Operation{Node: node}
 		op.Claim.UID = "u"
-		lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "op"}}
+		lease := &coordinationv1.Lease{Namespace: namespace, Name: "op"}
 		return []operations.Record{{Lease: lease, Operation: op}}
 	}
 	for cause, tc := range map[string]struct {
@@ -150,9 +149,9 @@ func TestAnExplainerSeesLaterPods(t *testing.T) {
 	if e := mustExplain(t, x); !strings.Contains(e.Cause, "no pod uses") {
 		t.Errorf("cause without a pod: %s", e.Cause)
 	}
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}}
+	pod := &corev1.Pod{Namespace: "default", Name: "web"}
 	source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}
-	pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source}}}
+	pod.Spec.Volumes = []corev1.Volume{{PersistentVolumeClaim: source}}
 	if err := client.Tracker().Add(pod); err != nil {
 		t.Fatal(err)
 	}

@@ -189,12 +189,10 @@ func cloneReport() (reportJSON, error) {
 	ref := &corev1.SecretReference{Namespace: "ns", Name: "creds"}
 	id := driver.Identity{Name: "csi.example.com", Controller: driver.ControllerSet{csi.ControllerServiceCapability_RPC_CLONE_VOLUME: {}}}
 	return newReport(id, "n1").withClaim(&ClaimExplanation{
-		Claim: fixture.Claim("copy").Namespace("ns").UID("1234").Obj(),
-		Explanation: Explanation{
-			Answer: AnswerCreate, Status: StatusInProgress,
-			Checks: []Check{{Stage: "eligibility", Type: "ClaimUnbound", Name: "the claim is not bound", Result: CheckPassed}},
-			Notes:  []string{"A note that is long enough to be broken into two lines, because nobody reads lines that end far out on the right of the screen."},
-		},
+		Claim:  fixture.Claim("copy").Namespace("ns").UID("1234").Obj(),
+		Answer: AnswerCreate, Status: StatusInProgress,
+		Checks: []Check{{Stage: "eligibility", Type: "ClaimUnbound", Name: "the claim is not bound", Result: CheckPassed}},
+		Notes:  []string{"A note that is long enough to be broken into two lines, because nobody reads lines that end far out on the right of the screen."},
 		Plan: &provisioning.Plan{
 			Request: &csi.CreateVolumeRequest{
 				Name: "pvc-1234", CapacityRange: &csi.CapacityRange{RequiredBytes: 1 << 30}, Parameters: map[string]string{"type": "ssd"},
@@ -211,11 +209,11 @@ func heldReport() (reportJSON, error) {
 	return newReport(driver.Identity{Name: "csi.example.com"}, "").withVolume(&VolumeExplanation{
 		PV:        fixture.PV("pv-1").UID("5678").Obj(),
 		Finalizer: volume.AddFinalizer,
-		Explanation: Explanation{Answer: AnswerNothing, Status: StatusIdle, Cause: `its phase is "Bound"`, Checks: []Check{
+		Answer:    AnswerNothing, Status: StatusIdle, Cause: `its phase is "Bound"`, Checks: []Check{
 			{Stage: "eligibility", Type: "DriverMatches", Name: "it belongs to this driver", Result: CheckPassed},
 			{Stage: "eligibility", Type: "PhaseReleased", Name: "its phase is Released", Result: CheckFailed, Cause: `its phase is "Bound"`},
 			{Stage: "request", Type: "DriverCapable", Name: "the driver has the required capabilities", Result: CheckNotReached},
-		}},
+		},
 	})
 }
 

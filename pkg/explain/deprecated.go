@@ -19,7 +19,7 @@ func (x *Explainer) WithoutDriver(ctx context.Context, namespace, name string, c
 		return nil, err
 	}
 
-	expl := &ClaimExplanation{Claim: claim, Explanation: Explanation{Answer: AnswerNoDriver}}
+	expl := &ClaimExplanation{Claim: claim, Answer: AnswerNoDriver}
 	expl.addClusterCheck("DriverConnected", "the driver is connected", CheckFailed, cause.Error())
 
 	// observeEvents records its error in the explanation.

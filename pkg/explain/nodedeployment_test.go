@@ -17,7 +17,7 @@ func perNode(flags ...string) func(*scene) {
 			name := node.GetName()
 			node.GetLabels()[corev1.LabelHostname] = name
 
-			pod := put(s, "pods", &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "plugin-" + name}})
+			pod := put(s, "pods", &corev1.Pod{Namespace: "storage", Name: "plugin-" + name})
 			pod.OwnerReferences = []metav1.OwnerReference{{Kind: "DaemonSet", Name: "plugin", Controller: new(true)}}
 			pod.Spec.NodeName = name
 			pod.Spec.Containers = []corev1.Container{

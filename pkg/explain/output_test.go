@@ -135,16 +135,16 @@ func shop() fixedCluster {
 	warn("restore", "claim selector is not supported by dynamic provisioning: remove spec.selector")
 	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "held"}}
 	add("pods", &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0"},
-		Spec:       corev1.PodSpec{NodeName: "node-1", Volumes: []corev1.Volume{{VolumeSource: source}}},
+		Namespace: "shop", Name: "db-0",
+		Spec: corev1.PodSpec{NodeName: "node-1", Volumes: []corev1.Volume{{VolumeSource: source}}},
 	})
 	add("pods", &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "controller-0"},
-		Spec:       corev1.PodSpec{NodeName: "node-1", Containers: []corev1.Container{{Name: "csi-provisioner", Args: []string{"--leader-election"}}}},
-		Status:     corev1.PodStatus{Phase: corev1.PodRunning},
+		Namespace: "storage", Name: "controller-0",
+		Spec:   corev1.PodSpec{NodeName: "node-1", Containers: []corev1.Container{{Name: "csi-provisioner", Args: []string{"--leader-election"}}}},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning},
 	})
 	add("leases", &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: election.LeaseName(driverName)},
+		Namespace: "storage", Name: election.LeaseName(driverName),
 		Spec: coordinationv1.LeaseSpec{
 			HolderIdentity: new("controller-0_859d23495cedd3e4-9fe8d7844b8ae83a"), RenewTime: new(metav1.NowMicro()), LeaseDurationSeconds: new(int32(3600)),
 		},

@@ -52,7 +52,7 @@ func put[T metav1.Object](s *scene, resource string, object T) T {
 func newScene() *scene {
 	sidecar := shop()
 	s := &scene{fixedCluster: fixedCluster{"leases": sidecar["leases"], "pods": sidecar.matching("pods", "metadata.name=controller-0")}}
-	put(s, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+	put(s, "namespaces", &corev1.Namespace{Name: "shop"})
 	s.class = put(s, "storageclasses", fixture.Class("fast").Provisioner(driverName).Expandable().Obj())
 	s.node = put(s, "nodes", fixture.Node("node-a", map[string]string{"zone": "a"}))
 	put(s, "nodes", fixture.Node("node-b", map[string]string{"zone": "b"}))
@@ -192,7 +192,7 @@ func available(pv *fixture.PVBuilder) func(*scene) {
 func tracksCapacity(s *scene) {
 	put(s, "csinodes", fixture.CSINode("node-a", driverName, nil))
 	put(s, "csinodes", fixture.CSINode("node-b", driverName, nil))
-	put(s, "csidrivers", &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)}})
+	put(s, "csidrivers", &storagev1.CSIDriver{Name: driverName, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)}})
 }
 
 func publishes(size string) func(*scene) {

@@ -217,8 +217,8 @@ func TestPodFromAnEarlierTemplate(t *testing.T) {
 	}
 	hasEphemeralVolume := func(s *scene) {
 		s.pod.Spec.Volumes = append(s.pod.Spec.Volumes, corev1.Volume{
-			Name:         "scratch",
-			VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}},
+			Name:      "scratch",
+			Ephemeral: &corev1.EphemeralVolumeSource{},
 		})
 		scratch, _ := s.addBound("db-0-scratch")
 		scratch.OwnerReferences = []metav1.OwnerReference{{Kind: "Pod", Name: s.pod.Name, UID: s.pod.UID, Controller: new(true)}}

@@ -598,7 +598,7 @@ func crowded(n int, step func(*scene)) *scene {
 	s := newScene()
 	for i := range n {
 		name := fmt.Sprintf("tenant-%d", i)
-		put(s, "namespaces", &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		put(s, "namespaces", &corev1.Namespace{Name: name})
 		s.claim, s.pv = s.addBound(name)
 		s.pod = s.addPod(name, "", name)
 		s.claim.Namespace = name

@@ -52,8 +52,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		return nil, err
 	}
 	expl := &VolumeExplanation{
-		PV:          pv,
-		Explanation: Explanation{Answer: AnswerNothing, clock: x.clock},
+		PV:     pv,
+		Answer: AnswerNothing, clock: x.clock,
 	}
 	facts, record, recordsErr := x.volumeFacts(ctx, expl)
 

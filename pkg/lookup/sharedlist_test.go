@@ -9,7 +9,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -69,7 +68,7 @@ func TestListAfterATakeoverKeepsOnlyWhatTheCacheLacks(t *testing.T) {
 
 func TestAttachmentThatReachesTheCacheDuringTheList(t *testing.T) {
 	t.Parallel()
-	attachment := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: "a", ResourceVersion: "1"}}
+	attachment := &storagev1.VolumeAttachment{Name: "a", ResourceVersion: "1"}
 	attachment.Spec.Source.PersistentVolumeName = new("pv")
 	client, lagging := fake.NewClientset(attachment), &laggingCache{}
 	client.PrependReactor("list", "volumeattachments", func(clienttesting.Action) (bool, runtime.Object, error) {

@@ -86,7 +86,7 @@ func Encode(op Operation, leaseUID types.UID) (string, error) {
 	}
 
 	stored := wire{
-		header:    header{Version: Version, LeaseUID: leaseUID},
+		Version: Version, LeaseUID: leaseUID,
 		Operation: op,
 		Secrets:   secretRefs(op.Secrets),
 		Request:   request,

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	coordinationv1 "k8s.io/api/coordination/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -37,11 +36,10 @@ func TestOnlyAReaderWithALimitOmitsALongRequest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leases := []*coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{
+	leases := []*coordinationv1.Lease{{
 		UID:         leaseUID,
 		Labels:      names{driver: op.Driver, node: op.Node}.labels(),
-		Annotations: map[string]string{wellknown.AnnOperation: text},
-	}}}
+		Annotations: map[string]string{wellknown.AnnOperation: text}}}
 
 	inSidecar, err := names{driver: op.Driver, node: op.Node}.decode(leases[0])
 	if err != nil || !proto.Equal(inSidecar.Request, op.Request) {

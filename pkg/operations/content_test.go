@@ -21,7 +21,7 @@ import (
 func TestStatusFormat(t *testing.T) {
 	t.Parallel()
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	bare := operationStatus{Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at}}
+	bare := operationStatus{Claim: "claim-uid", RequestedAt: at}
 	damaged := bare
 	damaged.Unattended = true
 	texts := map[string]operationStatus{

@@ -4,7 +4,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -134,7 +133,7 @@ func Of(plan *provisioning.Plan) Operation {
 func (op Operation) Plan() *provisioning.Plan {
 	pv := op.PersistentVolume
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: op.Claim.Namespace, Name: op.Claim.Name, UID: op.Claim.UID},
+		Namespace: op.Claim.Namespace, Name: op.Claim.Name, UID: op.Claim.UID,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			StorageClassName: &op.Class.Name,
 			AccessModes:      pv.AccessModes,
@@ -149,7 +148,7 @@ func (op Operation) Plan() *provisioning.Plan {
 	plan := &provisioning.Plan{
 		Claim: claim,
 		Class: &storagev1.StorageClass{
-			ObjectMeta:    metav1.ObjectMeta{Name: op.Class.Name, UID: op.Class.UID},
+			Name: op.Class.Name, UID: op.Class.UID,
 			Provisioner:   pv.Provisioner,
 			ReclaimPolicy: pv.ReclaimPolicy,
 			MountOptions:  pv.MountOptions,

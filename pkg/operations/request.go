@@ -100,7 +100,7 @@ func (s *Store) callAPI(ctx context.Context, req request) (*coordinationv1.Lease
 		// Writes are handled below. noRequest is never sent, and only completes the list.
 	}
 
-	lease := cmp.Or(req.lease.DeepCopy(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	lease := cmp.Or(req.lease.DeepCopy(), &coordinationv1.Lease{Name: name})
 	if err := s.cfg.fill(lease, req.content, req.acquired, req.sentAt); err != nil {
 		return nil, err
 	}

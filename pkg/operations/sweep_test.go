@@ -20,11 +20,11 @@ import (
 // leaseOf returns a Lease of the instance on a node; "" means central mode.
 func leaseOf(driver, node string) *coordinationv1.Lease {
 	n := names{lease: driver, driver: driver, node: node}
-	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "driver", Name: n.leaseName(0), Labels: n.labels(), UID: "uid"}}
+	return &coordinationv1.Lease{Namespace: "driver", Name: n.leaseName(0), Labels: n.labels(), UID: "uid"}
 }
 
 func nodeNamed(name string) *metav1.PartialObjectMetadata {
-	node := &metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	node := &metav1.PartialObjectMetadata{Name: name}
 	node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
 	return node
 }

@@ -82,7 +82,7 @@ func TestGetLeases(t *testing.T) {
 		t.Run(fmt.Sprint(number), func(t *testing.T) {
 			a := newAPI()
 			n := names{lease: "l", driver: testDriver}
-			a.put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: n.leaseName(number)}})
+			a.put(&coordinationv1.Lease{Name: n.leaseName(number)})
 			found, err := getLeases(t.Context(), a, n)
 			if err != nil || (found[number] != nil) != want {
 				t.Errorf("found %v, %v; want %t", found, err, want)
@@ -109,9 +109,9 @@ func TestListInPages(t *testing.T) {
 	a := newAPI()
 	n := names{lease: "l", driver: testDriver}
 	for i := range 2*pageSize + 1 {
-		a.put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: n.leaseName(i), Labels: n.labels()}})
+		a.put(&coordinationv1.Lease{Name: n.leaseName(i), Labels: n.labels()})
 	}
-	a.put(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "l-op-x", Labels: n.labels()}})
+	a.put(&coordinationv1.Lease{Name: "l-op-x", Labels: n.labels()})
 	found, _, err := findLeases(t.Context(), a, n)
 	if err != nil || len(found) != 2*pageSize+1 {
 		t.Errorf("found %d, %v", len(found), err)

@@ -29,10 +29,10 @@ func healthy() (Settings, Facts) {
 		Pod: "p", PodNamespace: "ns", Port: "8080", DrainTimeout: 20 * time.Second,
 	}
 	yes, grace := true, int64(40)
-	probe := &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}}
+	probe := &corev1.Probe{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}
 	return s, Facts{
 		User: "system:serviceaccount:ns:sa", Rights: []Rights{{requiredRole: s.baseRole()}}, Nodes: 2,
-		Classes:   []storagev1.StorageClass{{ObjectMeta: metav1.ObjectMeta{Name: "c"}, Provisioner: "d"}},
+		Classes:   []storagev1.StorageClass{{Name: "c", Provisioner: "d"}},
 		CSIDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{StorageCapacity: &yes}}, Lease: &coordinationv1.Lease{},
 		Pod: &corev1.Pod{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{
 			Name: "csi-provisioner", Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 8080}}, LivenessProbe: probe, ReadinessProbe: probe,
@@ -63,7 +63,7 @@ func TestEvaluate(t *testing.T) {
 		"all is well": {},
 		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create persistentvolumes"} }, Check{"Rights", Failed, "not allowed to create persistentvolumes. As a result, nothing is provisioned"}},
 		"no right that is optional": {func(s *Settings, f *Facts) {
-			f.Rights = []Rights{{requiredRole: requiredRole{file: "f", kind: kindRole, namespace: "ns", ifDenied: noClaimUpdates}, Denied: []string{"get x"}}}
+			f.Rights = []Rights{{file: "f", kind: kindRole, namespace: "ns", ifDenied: noClaimUpdates, Denied: []string{"get x"}}}
 		}, Check{"Rights", Warning, "in namespace ns: not allowed to get x."}},
 		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
 		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -56,7 +55,7 @@ func namingOf(settings provisioning.Settings) volumeNaming {
 func volumeNameLacksMarker(settings provisioning.Settings, namespace, name string) bool {
 	const sampleUID = "0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0"
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: sampleUID},
+		Namespace: namespace, Name: name, UID: sampleUID,
 	}
 
 	volumeName, err := settings.ClaimVolumeName(claim)

@@ -42,7 +42,7 @@ func TestOutput(t *testing.T) {
 			*fixture.Class("standard").Provisioner(s.Driver).Obj(),
 		}
 		change(&s, &f)
-		a := checkAnswer{Report: Report{Driver: s.Driver}}
+		a := checkAnswer{Driver: s.Driver}
 		a.Evaluate(s, f)
 		a.Serving, a.deletionRows = new(servingAnswer(s, f, a.Works)), a.checkRetention(s, f)
 		if f.lacksLeaseRole() {

@@ -38,8 +38,8 @@ type manifests struct {
 
 func newManifests(items []runtime.Object) (query.Answer, error) {
 	list := manifests{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "List"},
-		Items:    items,
+		APIVersion: "v1", Kind: "List",
+		Items: items,
 	}
 	for _, item := range items {
 		document, err := yaml.Marshal(item)

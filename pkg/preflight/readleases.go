@@ -46,7 +46,7 @@ func dryRunLeaseCreation(ctx context.Context, account kubernetes.Interface, name
 		return nil // checkRights reports the missing permission.
 	}
 
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "csi-provisioner-dry-run"}}
+	lease := &coordinationv1.Lease{Name: "csi-provisioner-dry-run"}
 	dryRun := metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}}
 	_, err = account.CoordinationV1().Leases(namespace).Create(ctx, lease, dryRun)
 	return err

@@ -30,7 +30,7 @@ var behaviorChangingFlag = regexp.MustCompile(
 func (c *command) runChecks(ctx context.Context) (*checkAnswer, error) {
 	answer := &checkAnswer{
 		Version:            query.ReportVersion,
-		Report:             Report{Ready: true},
+		Ready:              true,
 		inSidecarContainer: c.BesideSidecar,
 	}
 

@@ -2,7 +2,6 @@ package provisioning
 
 import (
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 const driverName = "driver.example.com"
@@ -12,5 +11,5 @@ func allCapabilities() Capabilities {
 }
 
 func vac(name string, parameters map[string]string) *storagev1.VolumeAttributesClass {
-	return &storagev1.VolumeAttributesClass{ObjectMeta: metav1.ObjectMeta{Name: name}, DriverName: driverName, Parameters: parameters}
+	return &storagev1.VolumeAttributesClass{Name: name, DriverName: driverName, Parameters: parameters}
 }

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -178,7 +177,7 @@ func (w *world) sync() Input {
 }
 
 var claimOnLostNode = &corev1.PersistentVolumeClaim{
-	ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnSelectedNode: "lost"}},
+	Annotations: map[string]string{wellknown.AnnSelectedNode: "lost"},
 }
 
 // failedCall returns the input for a call at that time that ended with err.

@@ -9,7 +9,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
@@ -87,7 +86,7 @@ const (
 func volumeNamed(name string, pv *corev1.PersistentVolume) Volume {
 	return Volume{
 		Name: name, Handle: "server#ns/data#" + name, Claim: types.NamespacedName{Namespace: "ns", Name: "data"}, PV: pv,
-		Class:     &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnDeleteDelay: "1s"}}},
+		Class:     &storagev1.StorageClass{Annotations: map[string]string{wellknown.AnnDeleteDelay: "1s"}},
 		Directory: directory.Directory{Family: directory.AccessPoint, Host: "fs", Path: "ns/data", Known: true},
 	}
 }

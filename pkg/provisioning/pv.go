@@ -9,7 +9,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -99,11 +98,9 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 	}
 
 	pv := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{
-			Name:        plan.VolumeName(),
-			Labels:      maps.Clone(plan.Labels),
-			Annotations: pvAnnotations(plan),
-		},
+		Name:        plan.VolumeName(),
+		Labels:      maps.Clone(plan.Labels),
+		Annotations: pvAnnotations(plan),
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity: corev1.ResourceList{
 				corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI),

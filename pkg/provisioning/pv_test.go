@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -37,8 +36,8 @@ func minimalCreation() creation {
 			Identity: "1-2-" + driverName,
 			Class:    &storagev1.StorageClass{Provisioner: driverName},
 			Claim: &corev1.PersistentVolumeClaim{
-				ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "team-a", UID: "uid", ResourceVersion: "42", Labels: map[string]string{"a": "b"}},
-				Spec:       corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, StorageClassName: new("fast")},
+				Name: "data", Namespace: "team-a", UID: "uid", ResourceVersion: "42", Labels: map[string]string{"a": "b"},
+				Spec: corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, StorageClassName: new("fast")},
 			},
 			Request: &csi.CreateVolumeRequest{
 				Name: "pvc-1", CapacityRange: &csi.CapacityRange{RequiredBytes: 1000}, VolumeCapabilities: capabilitiesOf(csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER),
@@ -51,15 +50,13 @@ func minimalCreation() creation {
 // minimalPV is the PersistentVolume for minimalCreation.
 func minimalPV() *corev1.PersistentVolume {
 	return &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: "pvc-1",
-			Annotations: map[string]string{
-				"pv.kubernetes.io/provisioned-by":                            driverName,
-				"volume.kubernetes.io/provisioner-deletion-secret-name":      "",
-				"volume.kubernetes.io/provisioner-deletion-secret-namespace": "",
-			},
-			Finalizers: []string{"external-provisioner.volume.kubernetes.io/finalizer"},
+		Name: "pvc-1",
+		Annotations: map[string]string{
+			"pv.kubernetes.io/provisioned-by":                            driverName,
+			"volume.kubernetes.io/provisioner-deletion-secret-name":      "",
+			"volume.kubernetes.io/provisioner-deletion-secret-namespace": "",
 		},
+		Finalizers: []string{"external-provisioner.volume.kubernetes.io/finalizer"},
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:    corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("100Ki")},
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},

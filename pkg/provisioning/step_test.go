@@ -41,7 +41,7 @@ func TestStep(t *testing.T) {
 		acts  []string
 	}{
 		"an operation of an earlier process replaces one without a call": {
-			Beginning{Operation: Operation{Plan: modelPlan}}, Recovered{Plan: modelPlan},
+			Beginning{Plan: modelPlan}, Recovered{Plan: modelPlan},
 			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now, Progress: Progress{Open: true}}},
 			[]string{"ReleaseSource"},
 		},

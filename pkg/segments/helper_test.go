@@ -39,14 +39,14 @@ func one(text string) topology.Segment { return topology.SegmentOf(pairs(text)) 
 
 func node(name, labels string) *metav1.PartialObjectMetadata {
 	return &metav1.PartialObjectMetadata{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Node"},
-		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: pairs(labels)},
+		APIVersion: "v1", Kind: "Node",
+		Name: name, Labels: pairs(labels),
 	}
 }
 
 // csiNode returns a CSINode with another driver and, unless keys is "-", with ours.
 func csiNode(name, keys string) *storagev1.CSINode {
-	n := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	n := &storagev1.CSINode{Name: name}
 	n.Spec.Drivers = []storagev1.CSINodeDriver{{Name: "other.example.com", NodeID: name, TopologyKeys: []string{"other"}}}
 	if keys != "-" {
 		n.Spec.Drivers = append(n.Spec.Drivers, storagev1.CSINodeDriver{Name: driver, NodeID: name, TopologyKeys: strings.Fields(keys)})

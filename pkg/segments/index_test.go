@@ -174,7 +174,7 @@ func TestTrim(t *testing.T) {
 	}
 	wantNode := node("n1", "zone=a")
 	wantNode.ResourceVersion = "7"
-	wantCSINode := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: "n1", ResourceVersion: "8"}}
+	wantCSINode := &storagev1.CSINode{Name: "n1", ResourceVersion: "8"}
 	wantCSINode.Spec.Drivers = []storagev1.CSINodeDriver{{Name: driver, TopologyKeys: []string{"zone", "rack"}}}
 	if diff := cmp.Diff([]any{wantNode, wantCSINode}, []any{gotNode, gotCSINode}); diff != "" {
 		t.Errorf("trimmed (-want +got):\n%s", diff)

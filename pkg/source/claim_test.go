@@ -19,15 +19,15 @@ func goodClone() CloneFacts {
 	claim := sized(claimFrom(nil, object(nil, "PersistentVolumeClaim", "p", new("other"))), "2Gi")
 	claim.Spec.StorageClassName = new("fast")
 	source := sized(&corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "other", Name: "p", UID: "pu"},
-		Spec:       corev1.PersistentVolumeClaimSpec{StorageClassName: new("slow"), VolumeName: "pv"},
-		Status:     corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
+		Namespace: "other", Name: "p", UID: "pu",
+		Spec:   corev1.PersistentVolumeClaimSpec{StorageClassName: new("slow"), VolumeName: "pv"},
+		Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
 	}, "1Gi")
 	return CloneFacts{
 		Claim: claim, Source: source, DriverName: "csi.example.com",
 		Reference: Reference{Kind: Claim, KindName: "PersistentVolumeClaim", Namespace: "other", Name: "p"},
 		SourcePV: &corev1.PersistentVolume{
-			ObjectMeta: metav1.ObjectMeta{Name: "pv"},
+			Name: "pv",
 			Spec: corev1.PersistentVolumeSpec{
 				Capacity:               corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("3Gi")},
 				ClaimRef:               &corev1.ObjectReference{Namespace: "other", Name: "p", UID: "pu"},

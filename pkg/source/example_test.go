@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
@@ -12,7 +11,7 @@ import (
 // A claim that is cloned from another, which is still waiting for its own volume.
 func Example() {
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: "copy", Namespace: "team-a"},
+		Name: "copy", Namespace: "team-a",
 		Spec: corev1.PersistentVolumeClaimSpec{
 			DataSource: &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "data"},
 		},
@@ -28,8 +27,8 @@ func Example() {
 		Claim:     claim,
 		Reference: ref,
 		Source: &corev1.PersistentVolumeClaim{
-			ObjectMeta: metav1.ObjectMeta{Name: "data", Namespace: "team-a"},
-			Status:     corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
+			Name: "data", Namespace: "team-a",
+			Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimPending},
 		},
 		DriverName: "csi.example.com",
 	})

@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
@@ -24,8 +23,8 @@ func object(group *string, kind, name string, namespace *string) *corev1.TypedOb
 
 func claimFrom(source *corev1.TypedLocalObjectReference, ref *corev1.TypedObjectReference) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c"},
-		Spec:       corev1.PersistentVolumeClaimSpec{DataSource: source, DataSourceRef: ref},
+		Namespace: "ns", Name: "c",
+		Spec: corev1.PersistentVolumeClaimSpec{DataSource: source, DataSourceRef: ref},
 	}
 }
 
@@ -187,8 +186,8 @@ type (
 
 func grant(namespace string, froms []from, tos []to) *gatewayv1beta1.ReferenceGrant {
 	return &gatewayv1beta1.ReferenceGrant{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "g"},
-		Spec:       gatewayv1beta1.ReferenceGrantSpec{From: froms, To: tos},
+		Namespace: namespace, Name: "g",
+		Spec: gatewayv1beta1.ReferenceGrantSpec{From: froms, To: tos},
 	}
 }
 

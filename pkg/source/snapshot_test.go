@@ -29,13 +29,13 @@ func goodSnapshot() SnapshotFacts {
 		Claim: claim, ClassName: "fast", DriverName: "csi.example.com",
 		Source: Reference{Kind: Snapshot, Group: snapshotGroup, KindName: "VolumeSnapshot", Namespace: "ns", Name: "s"},
 		Snapshot: &snapv1.VolumeSnapshot{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "s", UID: "su"},
+			Namespace: "ns", Name: "s", UID: "su",
 			Status: &snapv1.VolumeSnapshotStatus{
 				BoundVolumeSnapshotContentName: new("content"), ReadyToUse: new(true), RestoreSize: new(resource.MustParse("1Gi")),
 			},
 		},
 		Content: &snapv1.VolumeSnapshotContent{
-			ObjectMeta: metav1.ObjectMeta{Name: "content"},
+			Name: "content",
 			Spec: snapv1.VolumeSnapshotContentSpec{
 				VolumeSnapshotRef: corev1.ObjectReference{Namespace: "ns", Name: "s", UID: "su"},
 				Driver:            "csi.example.com",

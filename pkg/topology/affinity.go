@@ -5,7 +5,6 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
@@ -45,7 +44,7 @@ func Accessible(affinity *corev1.VolumeNodeAffinity, local *csi.Topology) (bool,
 	if local == nil || affinity == nil || affinity.Required == nil {
 		return true, nil
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: local.GetSegments()}}
+	node := &corev1.Node{Labels: local.GetSegments()}
 	matches, err := nodeaffinity.NewLazyErrorNodeSelector(affinity.Required).Match(node)
 	if err != nil {
 		return false, fmt.Errorf("check node affinity of the volume: %w", err)

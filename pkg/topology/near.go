@@ -8,7 +8,6 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 )
 
@@ -64,7 +63,7 @@ func affinityMatcher(affinity *corev1.VolumeNodeAffinity, node string) func(labe
 	selector := nodeaffinity.NewLazyErrorNodeSelector(affinity.Required)
 	return func(labels map[string]string) bool {
 		// The error is ignored, because an invalid term simply matches nothing.
-		matches, _ := selector.Match(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node, Labels: labels}})
+		matches, _ := selector.Match(&corev1.Node{Name: node, Labels: labels})
 		return matches
 	}
 }

@@ -7,11 +7,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func annotated(annotations map[string]string) *corev1.PersistentVolumeClaim {
-	return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
+	return &corev1.PersistentVolumeClaim{Annotations: annotations}
 }
 
 func TestClassName(t *testing.T) {
@@ -38,7 +37,7 @@ func TestClassName(t *testing.T) {
 			if got := ClassName(claim); got != tc.want {
 				t.Errorf("claim: got %q, want %q", got, tc.want)
 			}
-			pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: tc.annotations}}
+			pv := &corev1.PersistentVolume{Annotations: tc.annotations}
 			if tc.field != nil {
 				pv.Spec.StorageClassName = *tc.field
 			}

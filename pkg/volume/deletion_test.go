@@ -44,7 +44,7 @@ func TestOwned(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			pv := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: tc.annotations}}
+			pv := &corev1.PersistentVolume{Annotations: tc.annotations}
 			if tc.csiDriver != "" {
 				pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: tc.csiDriver}
 			}
@@ -115,7 +115,7 @@ func TestNeededFinalizerChangeAndShouldDelete(t *testing.T) {
 			for i := range 4 {
 				s := state{policy, phase, i&1 != 0, i&2 != 0}
 				pv := &corev1.PersistentVolume{
-					ObjectMeta: metav1.ObjectMeta{Finalizers: []string{"kubernetes.io/pv-protection"}},
+					Finalizers: []string{"kubernetes.io/pv-protection"},
 					Spec:       corev1.PersistentVolumeSpec{PersistentVolumeReclaimPolicy: s.policy},
 					Status:     corev1.PersistentVolumeStatus{Phase: s.phase},
 				}
@@ -162,9 +162,9 @@ func TestNeededFinalizerChangeBeforeBinding(t *testing.T) {
 			t.Parallel()
 			for _, phase := range []corev1.PersistentVolumePhase{"", corev1.VolumePending, corev1.VolumeAvailable} {
 				pv := &corev1.PersistentVolume{
-					ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: &metav1.Time{}, Finalizers: []string{wellknown.FinalizerPV}},
-					Spec:       corev1.PersistentVolumeSpec{ClaimRef: tc.ref, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete},
-					Status:     corev1.PersistentVolumeStatus{Phase: phase},
+					DeletionTimestamp: &metav1.Time{}, Finalizers: []string{wellknown.FinalizerPV},
+					Spec:   corev1.PersistentVolumeSpec{ClaimRef: tc.ref, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete},
+					Status: corev1.PersistentVolumeStatus{Phase: phase},
 				}
 				if got := NeededFinalizerChange(pv); got != tc.want {
 					t.Errorf("phase %q: got %s, want %s", phase, got, tc.want)
@@ -231,8 +231,8 @@ func TestDeletionSecret(t *testing.T) {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()
 			pv := &corev1.PersistentVolume{
-				ObjectMeta: metav1.ObjectMeta{Name: "static", Annotations: tc.annotations},
-				Spec:       corev1.PersistentVolumeSpec{StorageClassName: tc.className, ClaimRef: tc.claim},
+				Name: "static", Annotations: tc.annotations,
+				Spec: corev1.PersistentVolumeSpec{StorageClassName: tc.className, ClaimRef: tc.claim},
 			}
 			if got := DeletionClass(pv); got != tc.wantClass {
 				t.Errorf("class %q, want %q", got, tc.wantClass)

@@ -7,13 +7,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 func claimWith(annotations, labels map[string]string) *corev1.PersistentVolumeClaim {
-	return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data", Annotations: annotations, Labels: labels}}
+	return &corev1.PersistentVolumeClaim{Name: "data", Annotations: annotations, Labels: labels}
 }
 
 func TestAddClaimMetadata(t *testing.T) {

@@ -7,14 +7,13 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 func templatedName(t *testing.T, template NameTemplate, namespace, name string, uid types.UID) string {
 	t.Helper()
-	got, err := template.Name(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, UID: uid}})
+	got, err := template.Name(&corev1.PersistentVolumeClaim{Namespace: namespace, Name: name, UID: uid})
 	if err != nil {
 		t.Fatal(err)
 	}

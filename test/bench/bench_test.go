@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/clientcmd"
@@ -135,9 +134,9 @@ func TestWatcherFollowsVolumes(t *testing.T) {
 	w := newWatcher()
 	pv := func(claim string, phase corev1.PersistentVolumePhase) *corev1.PersistentVolume {
 		return &corev1.PersistentVolume{
-			ObjectMeta: metav1.ObjectMeta{Name: "pv-" + claim},
-			Spec:       corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{Name: claim}},
-			Status:     corev1.PersistentVolumeStatus{Phase: phase},
+			Name:   "pv-" + claim,
+			Spec:   corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{Name: claim}},
+			Status: corev1.PersistentVolumeStatus{Phase: phase},
 		}
 	}
 	at := time.Unix(1, 0)

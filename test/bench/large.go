@@ -147,9 +147,9 @@ func (b *bench) playLarge(ctx context.Context, sc scenario) ([]row, error) {
 	driver.Add(failPending)
 
 	return b.inTurn(sc.name, sc.size, func(binary string) ([]figure, error) {
-		s := &largeStage{relay: relay, stage: stage{world: w, launch: func(args ...string) (*instance, error) {
+		s := &largeStage{relay: relay, world: w, launch: func(args ...string) (*instance, error) {
 			return b.startInstance(binary, w, driver.Socket(), nodeName(0), append(args, "--kubeconfig="+kubeconfig)...)
-		}}}
+		}}
 		err := s.playPhases(ctx, sc.large.phases)
 		return s.figures, err
 	})

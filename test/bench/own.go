@@ -95,10 +95,8 @@ func (w *world) provisionOwn(ctx context.Context) (v ownVolume, err error) {
 func (w *world) attach(ctx context.Context, pvName string) (*storagev1.VolumeAttachment, error) {
 	attachments := w.cluster.Client().StorageV1().VolumeAttachments()
 	attachment, err := attachments.Create(ctx, &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{
-			Name: attachmentName(pvName), Finalizers: []string{"external-attacher/bench-csi-example-com"},
-			Annotations: map[string]string{"csi.alpha.kubernetes.io/node-id": nodeName(0)},
-		},
+		Name: attachmentName(pvName), Finalizers: []string{"external-attacher/bench-csi-example-com"},
+		Annotations: map[string]string{"csi.alpha.kubernetes.io/node-id": nodeName(0)},
 		Spec: storagev1.VolumeAttachmentSpec{
 			Attacher: driverName, NodeName: nodeName(0), Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pvName},
 		},

@@ -182,7 +182,7 @@ func renewUntil(ctx context.Context, account *rest.Config, done <-chan struct{})
 		return 0, err
 	}
 	leases := client.CoordinationV1().Leases(metav1.NamespaceSystem)
-	lease, err := leases.Create(ctx, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "other"}}, metav1.CreateOptions{})
+	lease, err := leases.Create(ctx, &coordinationv1.Lease{Name: "other"}, metav1.CreateOptions{})
 	for tick := time.Tick(renewEvery); err == nil; {
 		sent := metav1.NowMicro()
 		lease.Spec.RenewTime = &sent

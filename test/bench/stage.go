@@ -159,7 +159,7 @@ func (t *tenant) claimName(i int) string { return t.namespace + "-" + strconv.It
 // submit creates the namespace and the claims.
 func (s *stage) submit(ctx context.Context, t *tenant) error {
 	client := s.cluster.Client().CoreV1()
-	ns := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: t.namespace}}
+	ns := &corev1.Namespace{Name: t.namespace}
 	if _, err := client.Namespaces().Create(ctx, ns, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return err
 	}

@@ -158,7 +158,7 @@ func (w *world) nodeLabels(node int) map[string]string {
 // createFirstNode creates a node with the labels and images of a real one.
 func (w *world) createFirstNode(ctx context.Context) error {
 	name := nodeName(0)
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: w.nodeLabels(0)}}
+	node := &corev1.Node{Name: name, Labels: w.nodeLabels(0)}
 	nodes := w.cluster.Client().CoreV1().Nodes()
 	made, err := nodes.Create(ctx, node, metav1.CreateOptions{})
 	if err != nil {
@@ -174,8 +174,8 @@ func (w *world) createFirstNode(ctx context.Context) error {
 		return err
 	}
 	csiNode := &storagev1.CSINode{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: driverName, NodeID: name, TopologyKeys: []string{topologyKey}}}},
+		Name: name,
+		Spec: storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: driverName, NodeID: name, TopologyKeys: []string{topologyKey}}}},
 	}
 	_, err = w.cluster.Client().StorageV1().CSINodes().Create(ctx, csiNode, metav1.CreateOptions{})
 	return err

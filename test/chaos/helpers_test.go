@@ -38,7 +38,7 @@ func TestUnsettled(t *testing.T) {
 			pvs:     []corev1.PersistentVolume{*pv().Obj()},
 			volumes: []memdriver.Volume{volume},
 		}},
-		"an operation in progress": {state: state{leases: []coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{Name: "l", Annotations: map[string]string{wellknown.AnnOperation: "{}"}}}}}, want: []string{"Lease l has the operation {}"}},
+		"an operation in progress": {state: state{leases: []coordinationv1.Lease{{Name: "l", Annotations: map[string]string{wellknown.AnnOperation: "{}"}}}}, want: []string{"Lease l has the operation {}"}},
 		"a leaked volume":          {state: state{volumes: []memdriver.Volume{volume}}, want: []string{"volume v (p) has no PV"}},
 		"a PV without a volume":    {state: state{pvs: []corev1.PersistentVolume{*pv().Obj()}}, want: []string{"PV p has no volume v"}},
 		"a PV that is not bound":   {state: state{pvs: []corev1.PersistentVolume{*pv().Phase(corev1.VolumeReleased).Obj()}, volumes: []memdriver.Volume{volume}}, want: []string{"PV p is Released"}},

@@ -84,7 +84,7 @@ func (d *demo) takeSnapshot(ctx context.Context) error {
 	}
 	client := clients.SnapshotV1()
 	class := &snapv1.VolumeSnapshotClass{
-		ObjectMeta: metav1.ObjectMeta{Name: className}, Driver: driverName, DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
+		Name: className, Driver: driverName, DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
 	}
 	if _, err := client.VolumeSnapshotClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
 		return err

@@ -42,7 +42,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	capacity := corev1.ResourceList{
 		corev1.ResourceCPU: resource.MustParse("4"), corev1.ResourceMemory: resource.MustParse("8Gi"), corev1.ResourcePods: resource.MustParse("100"),
 	}
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "node-1"}, Status: corev1.NodeStatus{
+	node := &corev1.Node{Name: "node-1", Status: corev1.NodeStatus{
 		Capacity: capacity, Allocatable: capacity, Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
 	}}
 	nodes := d.cluster.Client().CoreV1().Nodes()
@@ -53,7 +53,7 @@ func (d *demo) startCluster(ctx context.Context) (err error) {
 	if err := cluster.Modify(ctx, node.Name, nodes.Get, nodes.Update, func(node *corev1.Node) { node.Spec.Taints = nil }); err != nil {
 		return err
 	}
-	csiNode := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: node.Name}, Spec: storagev1.CSINodeSpec{
+	csiNode := &storagev1.CSINode{Name: node.Name, Spec: storagev1.CSINodeSpec{
 		Drivers: []storagev1.CSINodeDriver{{Name: driverName, NodeID: node.Name}},
 	}}
 	_, err = d.cluster.Client().StorageV1().CSINodes().Create(ctx, csiNode, metav1.CreateOptions{})
@@ -122,12 +122,12 @@ func (d *demo) startProvisioner(ctx context.Context) (err error) {
 
 func (d *demo) createClaim(ctx context.Context) error {
 	client := d.cluster.Client()
-	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: className}, Provisioner: driverName}
+	class := &storagev1.StorageClass{Name: className, Provisioner: driverName}
 	if _, err := client.StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil {
 		return err
 	}
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: claimName},
+		Name: claimName,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			StorageClassName: &class.Name,
 			AccessModes:      []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},

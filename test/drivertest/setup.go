@@ -120,7 +120,7 @@ func (t *tester) createObjects(ctx context.Context) error {
 }
 
 func (t *tester) createNamespace(ctx context.Context, name string) error {
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	namespace := &corev1.Namespace{Name: name}
 	if err := create(ctx, t.cluster.Client().CoreV1().Namespaces().Create, namespace); !apierrors.IsAlreadyExists(err) {
 		return err
 	}

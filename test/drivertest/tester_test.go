@@ -68,10 +68,9 @@ func newEnvironment(t *testing.T, class string, habits memdriver.Habits) *enviro
 	cluster.Integration(t)
 	name := "driver-" + rand.String(8)
 	e := &environment{mock: memdriver.Serve(t, memdriver.Config{Name: name, Topology: map[string]string{"zone": "a"}})}
-	e.tester = &tester{Console: console.New(&e.output), options: options{
+	e.tester = &tester{Console: console.New(&e.output),
 		address: e.mock.Socket(), classFile: filepath.Join(t.TempDir(), "class.yaml"),
-		binary: root + "/bin/csi-provisioner", patience: await.Patience, sidecarArgs: []string{quick},
-	}}
+		binary: root + "/bin/csi-provisioner", patience: await.Patience, sidecarArgs: []string{quick}}
 	if _, err := os.Stat(e.binary); err != nil { // This also tells Go's test cache about the file.
 		t.Fatalf("%v: run `make build`", err)
 	}

@@ -167,7 +167,7 @@ const backupKind = "ConfigMap"
 func (s *companyStory) runBackups() {
 	core := s.Client.CoreV1()
 	owner := cluster.Create(s.t, core.ConfigMaps(s.tenant.Namespace).Create,
-		&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{GenerateName: "backup-"}})
+		&corev1.ConfigMap{GenerateName: "backup-"})
 	claim := s.claim("scratch").Namespace(s.tenant.Namespace).Obj()
 	claim.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(owner, corev1.SchemeGroupVersion.WithKind(backupKind))}
 	s.removeClaim(&s.tenant, "data")

@@ -167,7 +167,7 @@ func (s *rebindStory) wantWarningOf(claim *corev1.PersistentVolumeClaim, pv stri
 }
 
 func (s *rebindStory) createNamespace() {
-	cluster.Create(s.t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: s.tenant.Namespace}})
+	cluster.Create(s.t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{Name: s.tenant.Namespace})
 }
 
 // replaceNamespace gives the name of the namespace to another tenant. That takes longer than the delay, so the volume

@@ -49,7 +49,7 @@ func TestUndoScriptRunsAgainAfterAQuota(t *testing.T) {
 	script := in.undoScript()
 
 	quotas := in.Client.CoreV1().ResourceQuotas(in.Namespace)
-	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Name: "none"}}
+	quota := &corev1.ResourceQuota{Name: "none"}
 	quota.Spec.Hard = corev1.ResourceList{corev1.ResourcePersistentVolumeClaims: resource.MustParse("0")}
 	quota = cluster.Create(t, quotas.Create, quota)
 	quota.Status = corev1.ResourceQuotaStatus{Hard: quota.Spec.Hard, Used: quota.Spec.Hard} // No controller of the test cluster sets it.
@@ -235,8 +235,8 @@ func TestVolumeThatNeverAttachesSurvivesAReinstall(t *testing.T) {
 	in := newIncident(t)
 	drivers := in.Client.StorageV1().CSIDrivers()
 	cluster.Create(t, drivers.Create, &storagev1.CSIDriver{
-		ObjectMeta: metav1.ObjectMeta{Name: in.Driver.Name()},
-		Spec:       storagev1.CSIDriverSpec{AttachRequired: new(false)},
+		Name: in.Driver.Name(),
+		Spec: storagev1.CSIDriverSpec{AttachRequired: new(false)},
 	})
 	in.cleanUp(func(ctx context.Context) error { return drivers.Delete(ctx, in.Driver.Name(), metav1.DeleteOptions{}) })
 	in.startRebinding()

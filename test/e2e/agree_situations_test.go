@@ -66,8 +66,8 @@ func (in *installed) lead(driver, holder string, age time.Duration) {
 		seconds = 3600 // Nobody renews it.
 	}
 	cluster.Create(in.t, in.Client.CoordinationV1().Leases(in.Namespace).Create, &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: strings.ReplaceAll(driver, ".", "-")},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &metav1.MicroTime{Time: time.Now().Add(-age)}},
+		Name: strings.ReplaceAll(driver, ".", "-"),
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, RenewTime: &metav1.MicroTime{Time: time.Now().Add(-age)}},
 	})
 }
 
@@ -289,7 +289,7 @@ var situations = []struct {
 		await.Eventually(m.t, "the claim is clearly older than its pod", func(context.Context) (bool, error) {
 			return time.Since(claim.CreationTimestamp.Time) > 3*time.Second, nil
 		})
-		pod := cluster.Create(m.t, m.Client.CoreV1().Pods(m.Namespace).Create, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "first"}, Spec: corev1.PodSpec{
+		pod := cluster.Create(m.t, m.Client.CoreV1().Pods(m.Namespace).Create, &corev1.Pod{Name: "first", Spec: corev1.PodSpec{
 			SchedulerName: "batch", Containers: []corev1.Container{{Name: "a", Image: "none"}},
 			Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(claim.Name)}},
 		}})

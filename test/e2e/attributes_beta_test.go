@@ -26,7 +26,7 @@ func TestAttributesClassOfTheBetaAPI(t *testing.T) {
 	})
 	w := sidecar.NewWorld(t, c, memdriver.Config{})
 	cluster.Create(t, w.Client.StorageV1beta1().VolumeAttributesClasses().Create, &storagev1beta1.VolumeAttributesClass{
-		ObjectMeta: metav1.ObjectMeta{Name: "gold"},
+		Name:       "gold",
 		DriverName: w.Driver.Name(),
 		Parameters: map[string]string{"iops": "9"},
 	})

@@ -36,7 +36,7 @@ func TestCapacityFollowsARecreatedWorkload(t *testing.T) {
 		return err != nil, sidecar.IgnoreNotFound(err)
 	})
 
-	recreated := cluster.Create(t, deployments.Create, &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Name: old.Name}, Spec: old.Spec})
+	recreated := cluster.Create(t, deployments.Create, &appsv1.Deployment{Name: old.Name, Spec: old.Spec})
 	sets := s.Client.AppsV1().ReplicaSets(s.Namespace)
 	err := cluster.Modify(t.Context(), "a-1", sets.Get, sets.Update, func(set *appsv1.ReplicaSet) {
 		set.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(recreated, appsv1.SchemeGroupVersion.WithKind("Deployment"))}

@@ -30,7 +30,7 @@ func TestAllCommandsAgreeOnTheDelayDuringARollout(t *testing.T) {
 			old := s.createReadyPodOf(s.Namespace, template)
 			if hasLeader {
 				cluster.Create(t, s.Client.CoordinationV1().Leases(s.Namespace).Create, &coordinationv1.Lease{
-					ObjectMeta: metav1.ObjectMeta{Name: s.leaderLeaseName()},
+					Name: s.leaderLeaseName(),
 					Spec: coordinationv1.LeaseSpec{
 						HolderIdentity: new(old.Name + "_0123456789abcdef"), LeaseDurationSeconds: new(int32(3600)), RenewTime: new(metav1.NowMicro()),
 					},

@@ -36,7 +36,7 @@ func TestCheckNamesTwoLeaders(t *testing.T) {
 	s, ws, check := workloadCase{}.startLeader(t)
 	old, _, _, template := workloadCase{pod: func(spec *corev1.PodSpec) { spec.Containers[0].Image = chartImage }}.install(t)
 	cluster.Create(t, s.Client.CoordinationV1().Leases(old.Namespace).Create, &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: s.leaderLeaseName()},
+		Name: s.leaderLeaseName(),
 		Spec: coordinationv1.LeaseSpec{
 			HolderIdentity: &old.createReadyPodOf(old.Namespace, template).Name, LeaseDurationSeconds: new(int32(3600)), RenewTime: new(metav1.NowMicro()),
 		},

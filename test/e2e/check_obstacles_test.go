@@ -99,7 +99,7 @@ func obstacleCases() map[string]workloadCase {
 			prepare: func(s *environment) {
 				s.createNode(s.Namespace, map[string]string{})
 				cluster.Create(s.t, s.Client.StorageV1().CSIDrivers().Create, &storagev1.CSIDriver{
-					ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
+					Name: s.Driver.Name(), Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
 				})
 			},
 			works: no, crashSafe: yes, says: "first repeat this check with --enable-capacity", fails: findsNoStorage,
@@ -137,7 +137,7 @@ func waitsForDriver(s *environment) {
 
 func findsNoStorage(s *environment) {
 	s.sidecar.MustBeReady(s.t)
-	s.Pod(s.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "user"}, Spec: corev1.PodSpec{
+	s.Pod(s.t, &corev1.Pod{Name: "user", Spec: corev1.PodSpec{
 		Containers:  []corev1.Container{{Name: "user", Image: "none"}},
 		Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 		Volumes:     []corev1.Volume{{Name: "data", VolumeSource: claimSource("waiting")}},

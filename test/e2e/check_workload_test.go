@@ -224,7 +224,7 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it runs the command many times")
 	const yes, unknown = preflight.Yes, preflight.Undecided
-	key := &corev1.SecretKeySelector{LocalObjectReference: corev1.LocalObjectReference{Name: "hidden"}, Key: "key"}
+	key := &corev1.SecretKeySelector{Name: "hidden", Key: "key"}
 	s, ws, command, template := workloadCase{
 		manifest: "deployment-capacity.yaml", args: []string{"--timeout=$(TIMEOUT)"},
 		env:   []corev1.EnvVar{{Name: "TIMEOUT", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: key}}},
@@ -330,7 +330,7 @@ func (tc workloadCase) install(t *testing.T) (s *environment, ws *manual.Worksta
 func registerPlainDriver(s *environment) {
 	s.createNode(s.Namespace, map[string]string{})
 	cluster.Create(s.t, s.Client.StorageV1().CSIDrivers().Create, &storagev1.CSIDriver{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Spec: storagev1.CSIDriverSpec{AttachRequired: new(false)},
+		Name: s.Driver.Name(), Spec: storagev1.CSIDriverSpec{AttachRequired: new(false)},
 	})
 }
 

@@ -79,7 +79,7 @@ func TestCommandsUseTheClockOfTheAPIServer(t *testing.T) {
 	s := &environment{World: newWorld(t), t: t}
 	s.Claim(t, fixture.Claim("data").Class(s.Class(t, fixture.Class("c"))))
 	s.Event(t, "data", "ExternalProvisioning")
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: leaderelection.LeaseName(s.Driver.Name())}}
+	lease := &coordinationv1.Lease{Name: leaderelection.LeaseName(s.Driver.Name())}
 	lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("leader"), LeaseDurationSeconds: new(int32(300)), RenewTime: &metav1.MicroTime{Time: serverNow()}}
 	cluster.Create(t, s.Client.CoordinationV1().Leases(s.Namespace).Create, lease)
 	behind := apiproxy.Start(t, s.Cluster.Kubeconfig(), apiproxy.Hooks{Response: func(r *http.Response) error {

@@ -75,7 +75,7 @@ func (c *onCall) in(t *testing.T) *onCall {
 func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...string) {
 	t := c.t
 	t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "csi-" + node}, Spec: template.Spec}
+	pod := &corev1.Pod{Name: "csi-" + node, Spec: template.Spec}
 	pod.Spec.NodeName, pod.Spec.TerminationGracePeriodSeconds = node, new(int64(0))
 	container := &pod.Spec.Containers[0]
 	port := must[int](t)(cluster.FreePort())
@@ -177,7 +177,7 @@ func (c *onCall) explains(claim string, parts ...string) {
 func (s *environment) register(driver string) {
 	s.t.Helper()
 	drivers := s.Client.StorageV1().CSIDrivers()
-	cluster.Create(s.t, drivers.Create, &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driver}})
+	cluster.Create(s.t, drivers.Create, &storagev1.CSIDriver{Name: driver})
 	s.cleanUp(func(ctx context.Context) error { return drivers.Delete(ctx, driver, metav1.DeleteOptions{}) })
 }
 
@@ -192,7 +192,7 @@ func (c *onCall) pendingClaim(b *fixture.ClaimBuilder) *corev1.PersistentVolumeC
 // userPod creates a pod with the volume. Without a node it cannot be scheduled.
 func (c *onCall) userPod(name, node string, volume corev1.VolumeSource) {
 	c.t.Helper()
-	c.Pod(c.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
+	c.Pod(c.t, &corev1.Pod{Name: name, Spec: corev1.PodSpec{
 		NodeName: node, NodeSelector: map[string]string{"no": "node"}, TerminationGracePeriodSeconds: new(int64(0)),
 		Containers: []corev1.Container{{Name: "a", Image: "none"}},
 		Volumes:    []corev1.Volume{{Name: "data", VolumeSource: volume}},

@@ -51,7 +51,7 @@ func (e *everyday) podIn(zone, claim string) corev1.PodSpec {
 }
 
 func (e *everyday) createPod(name, zone string) {
-	e.Pod(e.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: e.podIn(zone, "data")})
+	e.Pod(e.t, &corev1.Pod{Name: name, Spec: e.podIn(zone, "data")})
 }
 
 // provisionInZoneA binds PVC data, and leaves it without a pod.
@@ -118,7 +118,7 @@ func (e *everyday) loseZone() {
 	// The request keeps the pod Pending even if the scheduler hasn't seen the cordon yet.
 	spec := e.podIn("a", "data")
 	spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100")}
-	e.Pod(e.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "app"}, Spec: spec})
+	e.Pod(e.t, &corev1.Pod{Name: "app", Spec: spec})
 	e.expectExplain("data", "is bound, but pod app cannot be scheduled: 0/.* is cordoned")
 	e.kubectl("create rolebinding tenant --clusterrole=edit --user=tenant")
 	e.expectExplain("data --as=tenant", "is bound, but pod app cannot be scheduled: 0/")
@@ -145,15 +145,15 @@ func (e *everyday) exceedQuota() {
 	e.kubectl("create quota small --hard=pods=0,requests.storage=2Gi")
 	e.kubectl("wait quota/small --for=jsonpath={.status.used.pods}=0 --timeout=" + await.Patience.String())
 	selector := &metav1.LabelSelector{MatchLabels: map[string]string{"app": "shop"}}
-	template := corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: selector.MatchLabels}, Spec: e.podIn("a", "shared")}
+	template := corev1.PodTemplateSpec{Labels: selector.MatchLabels, Spec: e.podIn("a", "shared")}
 	cluster.Create(e.t, e.Client.AppsV1().Deployments(e.Namespace).Create, &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: "web"},
-		Spec:       appsv1.DeploymentSpec{Selector: selector, Template: template},
+		Name: "web",
+		Spec: appsv1.DeploymentSpec{Selector: selector, Template: template},
 	})
 	claims := []corev1.PersistentVolumeClaim{*fixture.Claim("data").Class(e.class).Size("5Gi").Obj()}
 	cluster.Create(e.t, e.Client.AppsV1().StatefulSets(e.Namespace).Create, &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "db"},
-		Spec:       appsv1.StatefulSetSpec{Selector: selector, Template: template, VolumeClaimTemplates: claims},
+		Name: "db",
+		Spec: appsv1.StatefulSetSpec{Selector: selector, Template: template, VolumeClaimTemplates: claims},
 	})
 
 	// A ReplicaSet keeps its first refusal, which may be from before the API server saw the quota's status.
@@ -209,7 +209,7 @@ func (e *everyday) fillPool() {
 	e.Event(e.t, "app", "FailedScheduling")
 	pod := must[*corev1.Pod](e.t)(e.Client.CoreV1().Pods(e.Namespace).Get(e.t.Context(), "app", metav1.GetOptions{}))
 	cluster.Create(e.t, e.Client.CoreV1().Events(e.Namespace).Create, &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{Name: "app.full"},
+		Name:           "app.full",
 		InvolvedObject: corev1.ObjectReference{Kind: "Pod", Namespace: e.Namespace, Name: pod.Name, UID: pod.UID},
 		Source:         corev1.EventSource{Component: "cluster-autoscaler"},
 		Type:           corev1.EventTypeNormal,
@@ -232,9 +232,9 @@ func (e *everyday) bindWithoutVolume() {
 		spec := e.podIn("a", name)
 		spec.SchedulerName = "batch"
 		spec.NodeName = nodeName
-		e.Pod(e.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec})
+		e.Pod(e.t, &corev1.Pod{Name: name, Spec: spec})
 	}
-	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "bound"}, Target: corev1.ObjectReference{Name: node}}
+	binding := &corev1.Binding{Name: "bound", Target: corev1.ObjectReference{Name: node}}
 	if err := e.Client.CoreV1().Pods(e.Namespace).Bind(e.t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		e.t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func (e *everyday) correctTemplate() {
 	e.Claim(e.t, fixture.Claim("data").Class(e.class))
 	labels := map[string]string{"app": "db"}
 	cluster.Create(e.t, e.Client.AppsV1().StatefulSets(e.Namespace).Create, &appsv1.StatefulSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "db"},
+		Name: "db",
 		Spec: appsv1.StatefulSetSpec{
 			Selector:       &metav1.LabelSelector{MatchLabels: labels},
 			Template:       corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: e.podIn("a", "dta")},

@@ -99,7 +99,7 @@ func TestExplainPendingClaim(t *testing.T) {
 func TestExplainReportsAnExhaustedQuota(t *testing.T) {
 	t.Parallel()
 	s, o := newExplainEnvironment(t, explainCase{})
-	quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Name: "few"}}
+	quota := &corev1.ResourceQuota{Name: "few"}
 	quota.Spec.Hard = corev1.ResourceList{"persistentvolumeclaims": resource.MustParse("0")}
 	quota = cluster.Create(t, s.Client.CoreV1().ResourceQuotas(s.Namespace).Create, quota)
 	quota.Status.Hard, quota.Status.Used = quota.Spec.Hard, quota.Spec.Hard // no controller of the test cluster sets the status

@@ -151,7 +151,7 @@ func TestPodWhoseVolumesExcludeEachOther(t *testing.T) {
 		for _, claim := range claims {
 			c.Claim(t, claim)
 		}
-		c.Pod(t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "app"}, Spec: corev1.PodSpec{
+		c.Pod(t, &corev1.Pod{Name: "app", Spec: corev1.PodSpec{
 			NodeSelector: map[string]string{"test": c.Namespace}, TerminationGracePeriodSeconds: new(int64(0)),
 			Tolerations: []corev1.Toleration{{Key: corev1.TaintNodeNotReady, Operator: corev1.TolerationOpExists}},
 			Containers:  []corev1.Container{{Name: "a", Image: "none"}},

@@ -81,7 +81,7 @@ var explainCases = map[string]explainCase{
 		s.Cluster.Require(s.t, cluster.AttributesClasses)
 		name := "gold-" + s.Namespace
 		cluster.Create(s.t, s.Client.StorageV1().VolumeAttributesClasses().Create, &storagev1.VolumeAttributesClass{
-			ObjectMeta: metav1.ObjectMeta{Name: name}, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "100"},
+			Name: name, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "100"},
 		})
 		s.createExplainedClaim(fixture.Claim(explainedClaim).Class(s.Class(s.t, fixture.Class("c"))).AttributesClass(name))
 	}},

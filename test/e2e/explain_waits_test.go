@@ -41,7 +41,7 @@ func (s *environment) warn(namespace, claim string, uid types.UID, message strin
 
 func failure(namespace, claim string, uid types.UID, message string) *corev1.Event {
 	return &corev1.Event{
-		ObjectMeta:     metav1.ObjectMeta{GenerateName: claim},
+		GenerateName:   claim,
 		InvolvedObject: corev1.ObjectReference{Kind: wellknown.KindClaim, Namespace: namespace, Name: claim, UID: uid},
 		Type:           corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: message, LastTimestamp: metav1.Now(),
 	}

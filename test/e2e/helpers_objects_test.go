@@ -219,23 +219,23 @@ func deploymentPodEnvironment(t *testing.T, w *sidecar.World) []string {
 	labels := map[string]string{"app": "a"}
 	selector := &metav1.LabelSelector{MatchLabels: labels}
 	template := corev1.PodTemplateSpec{
-		ObjectMeta: metav1.ObjectMeta{Labels: labels},
-		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "a", Image: "none"}}},
+		Labels: labels,
+		Spec:   corev1.PodSpec{Containers: []corev1.Container{{Name: "a", Image: "none"}}},
 	}
 	apps := w.Client.AppsV1()
 	deployment := cluster.Create(t, apps.Deployments(w.Namespace).Create, &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: appsv1.DeploymentSpec{Selector: selector, Template: template},
+		Name: "a", Spec: appsv1.DeploymentSpec{Selector: selector, Template: template},
 	})
 	set := cluster.Create(t, apps.ReplicaSets(w.Namespace).Create, &appsv1.ReplicaSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "a-1", OwnerReferences: []metav1.OwnerReference{
+		Name: "a-1", OwnerReferences: []metav1.OwnerReference{
 			*metav1.NewControllerRef(deployment, appsv1.SchemeGroupVersion.WithKind("Deployment")),
-		}},
+		},
 		Spec: appsv1.ReplicaSetSpec{Selector: selector, Template: template},
 	})
 	w.Pod(t, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "a-1-x", Labels: labels, OwnerReferences: []metav1.OwnerReference{
+		Name: "a-1-x", Labels: labels, OwnerReferences: []metav1.OwnerReference{
 			*metav1.NewControllerRef(set, appsv1.SchemeGroupVersion.WithKind("ReplicaSet")),
-		}},
+		},
 		Spec: template.Spec,
 	})
 	return []string{"NAMESPACE=" + w.Namespace, "POD_NAME=a-1-x"}
@@ -244,7 +244,7 @@ func deploymentPodEnvironment(t *testing.T, w *sidecar.World) []string {
 // createNamespace creates another namespace and returns its name.
 func (s *environment) createNamespace() string {
 	s.t.Helper()
-	namespace := cluster.Create(s.t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: s.Namespace + "-"}})
+	namespace := cluster.Create(s.t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{GenerateName: s.Namespace + "-"})
 	s.t.Cleanup(func() { s.Cluster.Vacate(context.WithoutCancel(s.t.Context()), namespace.Name) })
 	return namespace.Name
 }
@@ -268,7 +268,7 @@ func (s *environment) waitForCapacityObjects(n int) []storagev1.CSIStorageCapaci
 func (s *environment) createPodFor(claim string) {
 	s.t.Helper()
 	s.Pod(s.t, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: claim},
+		Name: claim,
 		Spec: corev1.PodSpec{
 			NodeName:                      "node",
 			TerminationGracePeriodSeconds: new(int64(0)),

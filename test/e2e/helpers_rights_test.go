@@ -63,14 +63,14 @@ func createLimitedAccount(t *testing.T, w *sidecar.World, r rights) string {
 	name := account + "-" + w.Namespace
 	subjects := []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: w.Namespace, Name: account}}
 	roles := w.Client.RbacV1()
-	cluster.Create(t, w.Client.CoreV1().ServiceAccounts(w.Namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: account}})
-	cluster.Create(t, roles.ClusterRoles().Create, &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: name}, Rules: rules(r.cluster)})
+	cluster.Create(t, w.Client.CoreV1().ServiceAccounts(w.Namespace).Create, &corev1.ServiceAccount{Name: account})
+	cluster.Create(t, roles.ClusterRoles().Create, &rbacv1.ClusterRole{Name: name, Rules: rules(r.cluster)})
 	cluster.Create(t, roles.ClusterRoleBindings().Create, &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: name}, Subjects: subjects, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
+		Name: name, Subjects: subjects, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: name},
 	})
-	cluster.Create(t, roles.Roles(w.Namespace).Create, &rbacv1.Role{ObjectMeta: metav1.ObjectMeta{Name: account}, Rules: rules(r.own)})
+	cluster.Create(t, roles.Roles(w.Namespace).Create, &rbacv1.Role{Name: account, Rules: rules(r.own)})
 	cluster.Create(t, roles.RoleBindings(w.Namespace).Create, &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: account}, Subjects: subjects, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: account},
+		Name: account, Subjects: subjects, RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: account},
 	})
 	t.Cleanup(func() {
 		ctx := context.WithoutCancel(t.Context())

@@ -45,8 +45,8 @@ func (s *environment) serveWebhook(hook admissionregistrationv1.MutatingWebhook,
 
 	configurations := s.Client.AdmissionregistrationV1().MutatingWebhookConfigurations()
 	cluster.Create(s.t, configurations.Create, &admissionregistrationv1.MutatingWebhookConfiguration{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Namespace},
-		Webhooks:   []admissionregistrationv1.MutatingWebhook{hook},
+		Name:     s.Namespace,
+		Webhooks: []admissionregistrationv1.MutatingWebhook{hook},
 	})
 	s.cleanUp(func(ctx context.Context) error {
 		return configurations.Delete(ctx, s.Namespace, metav1.DeleteOptions{})
@@ -56,7 +56,7 @@ func (s *environment) serveWebhook(hook admissionregistrationv1.MutatingWebhook,
 func webhookRules(operation admissionregistrationv1.OperationType, resource string) []admissionregistrationv1.RuleWithOperations {
 	return []admissionregistrationv1.RuleWithOperations{{
 		Operations: []admissionregistrationv1.OperationType{operation},
-		Rule:       admissionregistrationv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{resource}},
+		APIGroups:  []string{""}, APIVersions: []string{"v1"}, Resources: []string{resource},
 	}}
 }
 

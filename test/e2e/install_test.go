@@ -24,7 +24,7 @@ import (
 // createPodOf creates a pod of a workload, as its controller would. It is never scheduled.
 func (s *environment) createPodOf(namespace string, template *corev1.PodTemplateSpec) *corev1.Pod {
 	s.t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{GenerateName: "sidecar-", Labels: template.Labels}, Spec: template.Spec}
+	pod := &corev1.Pod{GenerateName: "sidecar-", Labels: template.Labels, Spec: template.Spec}
 	pod.Spec.SchedulerName = "none"
 	pods := s.Client.CoreV1().Pods(namespace)
 	pod = cluster.Create(s.t, pods.Create, pod)

@@ -175,7 +175,7 @@ func (s *environment) rejectVolumesOf(class string) {
 	registration, meta := s.Client.AdmissionregistrationV1(), metav1.ObjectMeta{Name: class}
 	rule := admissionv1.RuleWithOperations{
 		Operations: []admissionv1.OperationType{admissionv1.Create},
-		Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"persistentvolumes"}},
+		APIGroups:  []string{""}, APIVersions: []string{"v1"}, Resources: []string{"persistentvolumes"},
 	}
 	cluster.Create(s.t, registration.ValidatingAdmissionPolicies().Create, &admissionv1.ValidatingAdmissionPolicy{
 		ObjectMeta: meta,

@@ -30,9 +30,8 @@ func (s *environment) leaveRecord(lease string, op operations.Operation) {
 		AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{}},
 	}}}
 	leases := s.Client.CoordinationV1().Leases(s.Namespace)
-	made := cluster.Create(s.t, leases.Create, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
-		Name: lease, Labels: map[string]string{wellknown.LabelOperationsOf: op.Driver},
-	}})
+	made := cluster.Create(s.t, leases.Create, &coordinationv1.Lease{
+		Name: lease, Labels: map[string]string{wellknown.LabelOperationsOf: op.Driver}})
 	made.Annotations = map[string]string{wellknown.AnnOperation: must[string](s.t)(operations.Encode(op, made.UID))}
 	must[*coordinationv1.Lease](s.t)(leases.Update(s.t.Context(), made, metav1.UpdateOptions{}))
 }

@@ -315,7 +315,7 @@ func TestClaimIsWokenByItsAttributesClass(t *testing.T) {
 	s.waitForFailure("data", "VolumeAttributesClass", "not found")
 	classes := s.Client.StorageV1().VolumeAttributesClasses()
 	cluster.Create(t, classes.Create, &storagev1.VolumeAttributesClass{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Namespace}, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "1"},
+		Name: s.Namespace, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "1"},
 	})
 	s.cleanUp(func(ctx context.Context) error { return classes.Delete(ctx, s.Namespace, metav1.DeleteOptions{}) })
 	s.Bound(t, "data")

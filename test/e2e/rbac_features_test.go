@@ -230,7 +230,7 @@ func (s *environment) createAttributesClass() string {
 	s.Cluster.Require(s.t, cluster.AttributesClasses)
 	classes := s.Client.StorageV1().VolumeAttributesClasses()
 	cluster.Create(s.t, classes.Create, &storagev1.VolumeAttributesClass{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Namespace}, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "1"},
+		Name: s.Namespace, DriverName: s.Driver.Name(), Parameters: map[string]string{"iops": "1"},
 	})
 	s.cleanUp(func(ctx context.Context) error { return classes.Delete(ctx, s.Namespace, metav1.DeleteOptions{}) })
 	return s.Namespace

@@ -80,7 +80,7 @@ func TestEarlierVolumeStaysReservedWhenTheBinderChoosesAnother(t *testing.T) {
 	s.awaitPV(data.pv.Name, "is available", isAvailableVolume)
 	tenant := *s.World
 	tenant.Namespace += "-tenant"
-	cluster.Create(t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: tenant.Namespace}})
+	cluster.Create(t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{Name: tenant.Namespace})
 	t.Cleanup(func() { s.Cluster.Vacate(context.WithoutCancel(t.Context()), tenant.Namespace) })
 	tenant.Claim(t, fixture.Claim("data").Class(class))
 	if _, pv := tenant.Bound(t, "data"); pv.Name == data.pv.Name {

@@ -59,7 +59,7 @@ func (s *environment) startSeeingBound(name string) (endLag func()) {
 // podOfData creates a pod that uses the claim "data", for nodes with these labels.
 func (s *environment) podOfData(name string, nodes map[string]string) *corev1.Pod {
 	s.t.Helper()
-	s.Pod(s.t, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
+	s.Pod(s.t, &corev1.Pod{Name: name, Spec: corev1.PodSpec{
 		NodeSelector: nodes, TerminationGracePeriodSeconds: new(int64(0)),
 		Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}}, // No controller removes the taint of new nodes.
 		Containers:  []corev1.Container{{Name: "a", Image: "none"}},
@@ -167,7 +167,7 @@ func TestRebindDoesNotWaitForANode(t *testing.T) {
 	s.release(data.pv)
 	drivers := s.Client.StorageV1().CSIDrivers()
 	cluster.Create(t, drivers.Create, &storagev1.CSIDriver{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
+		Name: s.Driver.Name(), Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
 	})
 	s.cleanUp(func(ctx context.Context) error { return drivers.Delete(ctx, s.Driver.Name(), metav1.DeleteOptions{}) })
 

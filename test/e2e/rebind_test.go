@@ -270,7 +270,7 @@ func TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain(t *testing.T) {
 	pv := cluster.Create(t, s.Client.CoreV1().PersistentVolumes().Create,
 		fixture.PV("earlier-"+s.Namespace).ProvisionedBy(s.Driver.Name()).Class(class).BoundTo(earlier).Obj())
 	awaitSecondAfter(t, s.awaitPV(pv.Name, "is released", isReleased).Status.LastPhaseTransitionTime.Time)
-	cluster.Create(t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: tenant.Namespace}})
+	cluster.Create(t, s.Client.CoreV1().Namespaces().Create, &corev1.Namespace{Name: tenant.Namespace})
 	t.Cleanup(func() { s.Cluster.Vacate(context.WithoutCancel(t.Context()), tenant.Namespace) })
 	in := &environment{World: &tenant, t: t}
 

@@ -81,8 +81,8 @@ func TestExplainQuotesWhyThereIsNoCapacity(t *testing.T) {
 	_, zone := s.createOwnZone("a")
 	drivers := s.Client.StorageV1().CSIDrivers()
 	cluster.Create(t, drivers.Create, &storagev1.CSIDriver{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()},
-		Spec:       storagev1.CSIDriverSpec{StorageCapacity: new(true)},
+		Name: s.Driver.Name(),
+		Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true)},
 	})
 	s.cleanUp(func(ctx context.Context) error { return drivers.Delete(ctx, s.Driver.Name(), metav1.DeleteOptions{}) })
 	s.Driver.Add(memdriver.Rule{Method: "GetCapacity", Code: codes.Internal, Message: "no route to the array"})

@@ -51,9 +51,9 @@ func BenchmarkStatus(b *testing.B) {
 	}
 	b.Run("volumes", measure)
 	b.Run("pods", func(b *testing.B) {
-		cluster.Create(b, core.ServiceAccounts(namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "default"}})
+		cluster.Create(b, core.ServiceAccounts(namespace).Create, &corev1.ServiceAccount{Name: "default"})
 		fill(b, volumes, func(name string) error {
-			_, err := core.Pods(namespace).Create(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{
+			_, err := core.Pods(namespace).Create(ctx, &corev1.Pod{Name: name, Spec: corev1.PodSpec{
 				NodeName: "node", Containers: []corev1.Container{{Name: "a", Image: "none"}},
 				Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(name)}},
 			}}, create)
@@ -73,7 +73,7 @@ func BenchmarkDeleted(b *testing.B) {
 	cluster.Create(b, c.Client().StorageV1().StorageClasses().Create, class.Obj())
 	fillBound(b, c, volumes-waiting, driver)
 	fill(b, waiting, func(name string) error {
-		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
+		namespace := &corev1.Namespace{Name: name}
 		if _, err := c.Client().CoreV1().Namespaces().Create(ctx, namespace, metav1.CreateOptions{}); err != nil {
 			return err
 		}

@@ -34,13 +34,13 @@ func install(t *testing.T, c *cluster.Cluster, driver memdriver.Config, image, a
 	s := &environment{t: t, World: sidecar.NewWorld(t, c, driver)}
 	s.register(driver.Name)
 	if account != sidecar.AccountName {
-		cluster.Create(t, s.Client.CoreV1().ServiceAccounts(s.Namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: account}})
+		cluster.Create(t, s.Client.CoreV1().ServiceAccounts(s.Namespace).Create, &corev1.ServiceAccount{Name: account})
 	}
 	d := deploy.Decode[appsv1.Deployment](t, deploy.Objects(t, "deployment.yaml")[0])
 	d.Namespace, d.Name, d.Spec.Replicas = s.Namespace, "controller", new(int32(1))
 	d.Spec.Template.Spec.ServiceAccountName, d.Spec.Template.Spec.Containers[0].Image = account, image
 	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, d)
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: controllerPod, Labels: d.Spec.Template.Labels}, Spec: d.Spec.Template.Spec}
+	pod := &corev1.Pod{Name: controllerPod, Labels: d.Spec.Template.Labels, Spec: d.Spec.Template.Spec}
 	pod.Spec.NodeName = "node-1"
 	s.Pod(t, pod)
 	return &installed{&onCall{environment: s}}
@@ -127,7 +127,7 @@ func TestDocumentedStatus(t *testing.T) {
 	files.report(unready, crashes)
 	files.pendingClaim(fixture.Claim("share").Class(files.defaultClass()))
 	typo := cluster.Create(t, block.Client.StorageV1().StorageClasses().Create,
-		&storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "typo"}, Provisioner: "blokc.csi.example.com"})
+		&storagev1.StorageClass{Name: "typo", Provisioner: "blokc.csi.example.com"})
 	block.pendingClaim(fixture.Claim("scratch").Class(typo.Name))
 
 	const installedDrivers = "the installed drivers are block.csi.example.com, files.csi.example.com"

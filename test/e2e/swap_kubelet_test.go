@@ -83,7 +83,7 @@ func (k *kubelet) runUntil(images ...string) {
 
 func (k *kubelet) start(pod *corev1.Pod) {
 	pods, c := k.Client.CoreV1().Pods(k.Namespace), pod.Spec.Containers[sidecarIndex]
-	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: pod.Name}, Target: corev1.ObjectReference{Name: k.Namespace}}
+	binding := &corev1.Binding{Name: pod.Name, Target: corev1.ObjectReference{Name: k.Namespace}}
 	if err := pods.Bind(k.t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		k.t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func (k *kubelet) imitateOriginal(pod string, elects bool) (stop func()) {
 	if _, err := leases.Get(k.t.Context(), name, metav1.GetOptions{}); !elects || err == nil {
 		return func() {}
 	}
-	cluster.Create(k.t, leases.Create, &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{
+	cluster.Create(k.t, leases.Create, &coordinationv1.Lease{Name: name, Spec: coordinationv1.LeaseSpec{
 		HolderIdentity: &pod, LeaseDurationSeconds: new(int32(3600)), RenewTime: &metav1.MicroTime{Time: time.Now()},
 	}})
 	return func() { // in place of the wait for its expiry

@@ -105,7 +105,7 @@ func (tc swapCase) compare(t *testing.T, before, after string) {
 		}
 		c.Ports[0].Protocol = corev1.ProtocolTCP
 		get := &corev1.HTTPGetAction{Path: "/readyz", Port: intstr.FromInt32(tc.port)}
-		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: get}, PeriodSeconds: 5, TimeoutSeconds: 5}
+		c.ReadinessProbe = &corev1.Probe{HTTPGet: get, PeriodSeconds: 5, TimeoutSeconds: 5}
 		if ports := scrapedPorts(t, got["controller"].Spec.Template); !slices.Equal(ports, []int32{tc.port}) {
 			t.Errorf("the PodMonitor finds the ports %v", ports)
 		}

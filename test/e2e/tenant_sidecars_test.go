@@ -55,7 +55,7 @@ func newStage(tb testing.TB) *stage {
 	c := cluster.StartForTest(tb, cluster.Options{NoControllerManager: true})
 	core := c.Client().CoreV1()
 	for _, namespace := range []string{"storage", "moved", "leases", "shop"} {
-		cluster.Create(tb, core.Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+		cluster.Create(tb, core.Namespaces().Create, &corev1.Namespace{Name: namespace})
 	}
 	sidecar.Account(tb, c, "storage")
 	sidecar.Account(tb, c, "moved")
@@ -64,7 +64,7 @@ func newStage(tb testing.TB) *stage {
 	cluster.Create(tb, classes.Create, fixture.Class("plain").Provisioner(stagedDriver).Obj())
 	cluster.Create(tb, classes.Create, fixture.Class("kept").Provisioner(stagedDriver).Annotation(wellknown.AnnDeleteDelay, "72h").Obj())
 
-	cluster.Create(tb, core.ServiceAccounts(metav1.NamespaceSystem).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: sidecar.AccountName}})
+	cluster.Create(tb, core.ServiceAccounts(metav1.NamespaceSystem).Create, &corev1.ServiceAccount{Name: sidecar.AccountName})
 	s := &stage{tb: tb, c: c, tenant: newTenant(tb, c, "guest"), kubeconfig: c.Kubeconfig()}
 	for _, name := range []string{"plain", "kept"} {
 		builder := fixture.Claim(name).Namespace("shop").Class(name).For(stagedDriver).Bound("pv-" + name)

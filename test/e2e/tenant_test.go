@@ -42,7 +42,7 @@ type tenant struct {
 func newTenant(tb testing.TB, c *cluster.Cluster, namespace string) tenant {
 	tb.Helper()
 	admin := c.Client()
-	cluster.Create(tb, admin.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
+	cluster.Create(tb, admin.CoreV1().Namespaces().Create, &corev1.Namespace{Name: namespace})
 	grantEdit(tb, admin, namespace)
 
 	config := c.Config()
@@ -50,7 +50,7 @@ func newTenant(tb testing.TB, c *cluster.Cluster, namespace string) tenant {
 	user := tenant{Interface: kubernetes.NewForConfigOrDie(config), namespace: namespace}
 	accounts := user.CoreV1().ServiceAccounts(namespace)
 	await.Eventually(tb, "the tenant has its role", func(ctx context.Context) (bool, error) {
-		_, err := accounts.Create(ctx, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: sidecar.AccountName}}, metav1.CreateOptions{})
+		_, err := accounts.Create(ctx, &corev1.ServiceAccount{Name: sidecar.AccountName}, metav1.CreateOptions{})
 		return err == nil, nil
 	})
 	return user
@@ -62,9 +62,9 @@ func grantEdit(tb testing.TB, admin kubernetes.Interface, namespace string) {
 	// The role consists of these two, once a controller has aggregated them.
 	for _, role := range []string{"system:aggregate-to-edit", "system:aggregate-to-view"} {
 		cluster.Create(tb, admin.RbacV1().RoleBindings(namespace).Create, &rbacv1.RoleBinding{
-			ObjectMeta: metav1.ObjectMeta{Name: role},
-			Subjects:   []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}},
-			RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: role},
+			Name:     role,
+			Subjects: []rbacv1.Subject{{Kind: rbacv1.UserKind, Name: "tenant"}},
+			RoleRef:  rbacv1.RoleRef{Kind: "ClusterRole", Name: role},
 		})
 	}
 }
@@ -72,7 +72,7 @@ func grantEdit(tb testing.TB, admin kubernetes.Interface, namespace string) {
 // podLikeSidecar returns a pod that looks like a sidecar of the driver, or of any driver for "".
 func podLikeSidecar(name, driver string, args ...string) *corev1.Pod {
 	return &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: corev1.PodSpec{
 			ServiceAccountName:            sidecar.AccountName,
 			TerminationGracePeriodSeconds: new(int64(0)),
@@ -90,7 +90,7 @@ func podLikeSidecar(name, driver string, args ...string) *corev1.Pod {
 func deploymentOf(pod *corev1.Pod, replicas int32) *appsv1.Deployment {
 	labels := map[string]string{"app": pod.Name}
 	return &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: pod.Name},
+		Name: pod.Name,
 		Spec: appsv1.DeploymentSpec{
 			Replicas: &replicas,
 			Selector: &metav1.LabelSelector{MatchLabels: labels},
@@ -101,7 +101,7 @@ func deploymentOf(pod *corev1.Pod, replicas int32) *appsv1.Deployment {
 
 func heldLease(name, holder string) *coordinationv1.Lease {
 	return &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Name: name,
 		Spec: coordinationv1.LeaseSpec{
 			HolderIdentity:       &holder,
 			LeaseDurationSeconds: new(int32(3600)),

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -267,7 +266,7 @@ func (v *victim) pasteElsewhere(command string) {
 	other := cluster.Shared(v.t)
 	core, ws := other.Client().CoreV1(), *v.ws
 	ws.Kubeconfig = other.Kubeconfig()
-	cluster.Create(v.t, core.Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: v.Namespace}})
+	cluster.Create(v.t, core.Namespaces().Create, &corev1.Namespace{Name: v.Namespace})
 	claim := fixture.Claim("data-db-1").Namespace(v.Namespace).Class("").Volume(v.Namespace).Obj()
 	claim = cluster.Create(v.t, core.PersistentVolumeClaims(v.Namespace).Create, claim)
 	for _, name := range []string{v.Namespace, v.before[claim.Name].pv.Name} {

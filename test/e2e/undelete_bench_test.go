@@ -39,7 +39,7 @@ func BenchmarkRestart(b *testing.B) {
 		return false
 	}})
 	seconds := func(binary string, n int) float64 {
-		namespace := cluster.Create(b, core.Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "restart-"}}).Name
+		namespace := cluster.Create(b, core.Namespaces().Create, &corev1.Namespace{GenerateName: "restart-"}).Name
 		args := []string{"undelete", "--restart", "-n", namespace, "--kubeconfig=" + distant}
 		for i := range n {
 			claim := fixture.Claim(fmt.Sprint("data-", i)).Namespace(namespace).Class("big")

@@ -115,7 +115,7 @@ var repairs = map[string]func(d *deletedPV, admin string){
 		d.expectRepair(admin)
 	},
 	"the advice for the PVC of an operator": func(d *deletedPV, _ string) {
-		owner := cluster.Create(d.t, d.Client.CoreV1().ConfigMaps(d.Namespace).Create, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "db"}})
+		owner := cluster.Create(d.t, d.Client.CoreV1().ConfigMaps(d.Namespace).Create, &corev1.ConfigMap{Name: "db"})
 		const patch = `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"db","uid":%q,"controller":true}]}}`
 		d.ws.Run(fmt.Sprintf("kubectl patch pvc data -n %s -p '"+patch+"'", d.Namespace, owner.UID))
 		d.ws.Obey("kubectl csi-provisioner explain " + d.argument)

@@ -39,7 +39,7 @@ func TestRescueFromTheAccidentToTheFiles(t *testing.T) {
 	class := s.Class(t, fixture.Class("c"))
 	s.startInPod()
 	data := s.createAndFill("data", class)
-	template := corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Name: "web", Labels: map[string]string{"app": "web"}}, Spec: corev1.PodSpec{
+	template := corev1.PodTemplateSpec{Name: "web", Labels: map[string]string{"app": "web"}, Spec: corev1.PodSpec{
 		SchedulerName: "test", TerminationGracePeriodSeconds: new(int64(0)), Containers: []corev1.Container{{Name: "a", Image: "none"}},
 		Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource("data")}},
 	}}
@@ -48,7 +48,7 @@ func TestRescueFromTheAccidentToTheFiles(t *testing.T) {
 	})
 	template.OwnerReferences = []metav1.OwnerReference{*metav1.NewControllerRef(set, appsv1.SchemeGroupVersion.WithKind("ReplicaSet"))}
 	s.Pod(t, &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec})
-	binding := &corev1.Binding{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Target: corev1.ObjectReference{Name: "node"}}
+	binding := &corev1.Binding{Name: "web", Target: corev1.ObjectReference{Name: "node"}}
 	if err := s.Client.CoreV1().Pods(s.Namespace).Bind(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}

@@ -114,14 +114,13 @@ func TestVolumeIsCreatedInTheZoneOfThePod(t *testing.T) {
 	}
 
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "user"},
+		Name: "user",
 		Spec: corev1.PodSpec{
 			NodeSelector: map[string]string{"pool": pool["pool"], "chosen": "b"},
 			Tolerations:  []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
 			Containers:   []corev1.Container{{Name: "c", Image: "none"}},
-			Volumes: []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"},
-			}}},
+			Volumes: []corev1.Volume{{Name: "data",
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}},
 		},
 	}
 	w.Pod(t, pod)

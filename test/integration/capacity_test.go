@@ -61,7 +61,7 @@ func TestCapacityOwnerChanges(t *testing.T) {
 	s := newLateBindingEnvironment(t)
 	s.createNode(s.nodeName("a"), s.zone("a"), s.ns)
 	reference := func(name string, controller bool) metav1.OwnerReference {
-		object := controlplane.Create(t, s.clients.Core.CoreV1().ConfigMaps(s.ns).Create, &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}})
+		object := controlplane.Create(t, s.clients.Core.CoreV1().ConfigMaps(s.ns).Create, &corev1.ConfigMap{Name: name})
 		ref := metav1.OwnerReference{APIVersion: "v1", Kind: "ConfigMap", Name: name, UID: object.UID}
 		if controller {
 			ref.Controller = new(true)

@@ -47,7 +47,7 @@ func newClients(t *testing.T) *cluster.Clients {
 // when the test ends.
 func newNamespace(t *testing.T, client kubernetes.Interface) string {
 	t.Helper()
-	namespace := controlplane.Create(t, client.CoreV1().Namespaces().Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}})
+	namespace := controlplane.Create(t, client.CoreV1().Namespaces().Create, &corev1.Namespace{GenerateName: "test-"})
 	controlplane.Shared(t).CleanUpPVs(t, namespace.Name)
 	return namespace.Name
 }
@@ -322,7 +322,7 @@ func TestOwnerWithShippedRights(t *testing.T) {
 	isController := true
 	labels := map[string]string{"a": "b"}
 	replicaSet := controlplane.Create(t, c.Core.AppsV1().ReplicaSets(ns).Create, &appsv1.ReplicaSet{
-		ObjectMeta: metav1.ObjectMeta{Name: "rs"},
+		Name: "rs",
 		Spec: appsv1.ReplicaSetSpec{
 			Selector: &metav1.LabelSelector{MatchLabels: labels},
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: labels}, Spec: podSpec},
@@ -330,9 +330,9 @@ func TestOwnerWithShippedRights(t *testing.T) {
 	})
 	waitForServiceAccount(t, c.Core, ns)
 	controlplane.Create(t, c.Core.CoreV1().Pods(ns).Create, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "p", OwnerReferences: []metav1.OwnerReference{
+		Name: "p", OwnerReferences: []metav1.OwnerReference{
 			{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "rs", UID: replicaSet.UID, Controller: &isController},
-		}},
+		},
 		Spec: podSpec,
 	})
 	grantRole(t, c.Core, ns, serviceAccount(ns, "default"), rbacv1.PolicyRule{APIGroups: []string{""}, Resources: []string{"pods"}, Verbs: []string{"get"}})
@@ -372,10 +372,10 @@ func serviceAccount(ns, name string) rbacv1.Subject {
 func grantRole(t *testing.T, client kubernetes.Interface, ns string, subject rbacv1.Subject, rule rbacv1.PolicyRule) {
 	t.Helper()
 	role := controlplane.Create(t, client.RbacV1().Roles(ns).Create, &rbacv1.Role{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}, Rules: []rbacv1.PolicyRule{rule},
+		GenerateName: "test-", Rules: []rbacv1.PolicyRule{rule},
 	})
 	controlplane.Create(t, client.RbacV1().RoleBindings(ns).Create, &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}, Subjects: []rbacv1.Subject{subject},
+		GenerateName: "test-", Subjects: []rbacv1.Subject{subject},
 		RoleRef: rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: role.Name},
 	})
 }

@@ -310,7 +310,7 @@ func (s *environment) createAttributesClass() {
 		return
 	}
 	controlplane.Create(s.T, s.clients.Core.StorageV1().VolumeAttributesClasses().Create, &storagev1.VolumeAttributesClass{
-		ObjectMeta: metav1.ObjectMeta{Name: s.ns}, DriverName: s.ns, Parameters: map[string]string{"iops": "1"},
+		Name: s.ns, DriverName: s.ns, Parameters: map[string]string{"iops": "1"},
 	})
 }
 
@@ -366,7 +366,7 @@ func (s *environment) createNode(name string, labels map[string]string, drivers 
 	s.Helper()
 	node := fixture.Node(name, labels)
 	controlplane.Create(s.T, s.clients.Core.CoreV1().Nodes().Create, node)
-	csiNode := &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	csiNode := &storagev1.CSINode{Name: name}
 	for _, driver := range drivers {
 		csiNode.Spec.Drivers = append(csiNode.Spec.Drivers, fixture.CSINode(name, driver, labels).Spec.Drivers...)
 	}

@@ -103,8 +103,8 @@ func writeLease(t *testing.T, client kubernetes.Interface, ns, holder string, se
 	t.Helper()
 	now := metav1.NowMicro()
 	lease := &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: "mock-csi-test"},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, AcquireTime: &now, RenewTime: &now},
+		Name: "mock-csi-test",
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &holder, LeaseDurationSeconds: &seconds, AcquireTime: &now, RenewTime: &now},
 	}
 	controlplane.Create(t, client.CoordinationV1().Leases(ns).Create, lease)
 }
@@ -226,7 +226,7 @@ func TestLostLeaseEndsRun(t *testing.T) {
 // createLeaseAccount creates a service account with these verbs on leases and returns a client for it.
 func createLeaseAccount(t *testing.T, admin kubernetes.Interface, ns, name string, verbs ...string) kubernetes.Interface {
 	t.Helper()
-	controlplane.Create(t, admin.CoreV1().ServiceAccounts(ns).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: name}})
+	controlplane.Create(t, admin.CoreV1().ServiceAccounts(ns).Create, &corev1.ServiceAccount{Name: name})
 	if len(verbs) > 0 {
 		grantRole(t, admin, ns, serviceAccount(ns, name), leaseRule(verbs...))
 	}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -150,8 +149,8 @@ func createOneOfEach(t *testing.T, i *cluster.Informers, ns, suffix string) (are
 	controlplane.Create(t, client.CoreV1().PersistentVolumeClaims(ns).Create, fixture.Claim(name).Namespace(ns).Class(name).Obj())
 	controlplane.Create(t, client.CoreV1().PersistentVolumes().Create, fixture.PV(name).Class(name).Driver(ns).Obj())
 	controlplane.Create(t, client.StorageV1().VolumeAttachments().Create, &storagev1.VolumeAttachment{
-		ObjectMeta: metav1.ObjectMeta{Name: name},
-		Spec:       storagev1.VolumeAttachmentSpec{Attacher: ns, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &name}},
+		Name: name,
+		Spec: storagev1.VolumeAttachmentSpec{Attacher: ns, NodeName: "n", Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &name}},
 	})
 	return func() bool {
 		return i.Class(name) != nil && i.Claim(ns, name) != nil && i.PV(name) != nil && len(i.AttachmentsOf(name)) == 1

@@ -27,13 +27,11 @@ func (g *driverEnvironment) rejectPVs() (allow func()) {
 	controlplane.Shared(g.T).Require(g.T, controlplane.AdmissionPolicies)
 	registration := g.clients.Core.AdmissionregistrationV1()
 	policy := &admissionv1.ValidatingAdmissionPolicy{
-		ObjectMeta: metav1.ObjectMeta{Name: g.ns},
+		Name: g.ns,
 		Spec: admissionv1.ValidatingAdmissionPolicySpec{
 			MatchConstraints: &admissionv1.MatchResources{ResourceRules: []admissionv1.NamedRuleWithOperations{{
-				RuleWithOperations: admissionv1.RuleWithOperations{
-					Operations: []admissionv1.OperationType{admissionv1.Create},
-					Rule:       admissionv1.Rule{APIGroups: []string{""}, APIVersions: []string{"v1"}, Resources: []string{"persistentvolumes"}},
-				},
+				Operations: []admissionv1.OperationType{admissionv1.Create},
+				APIGroups:  []string{""}, APIVersions: []string{"v1"}, Resources: []string{"persistentvolumes"},
 			}}},
 			Validations: []admissionv1.Validation{{
 				Expression: `!has(object.spec.csi) || object.spec.csi.driver != "` + g.ns + `"`, Message: "rejected by the test",
@@ -42,8 +40,8 @@ func (g *driverEnvironment) rejectPVs() (allow func()) {
 	}
 	controlplane.Create(g.T, registration.ValidatingAdmissionPolicies().Create, policy)
 	binding := &admissionv1.ValidatingAdmissionPolicyBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: g.ns},
-		Spec:       admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: g.ns, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
+		Name: g.ns,
+		Spec: admissionv1.ValidatingAdmissionPolicyBindingSpec{PolicyName: g.ns, ValidationActions: []admissionv1.ValidationAction{admissionv1.Deny}},
 	}
 	controlplane.Create(g.T, registration.ValidatingAdmissionPolicyBindings().Create, binding)
 	await.Until(g.T, "the policy is effective", func() bool {

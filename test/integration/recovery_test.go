@@ -130,11 +130,11 @@ func (g *driverEnvironment) withoutRight(verb, resource string) *provisionerProc
 		}
 	}
 	rbac := g.clients.Core.RbacV1()
-	controlplane.Create(g.T, rbac.ClusterRoles().Create, &rbacv1.ClusterRole{ObjectMeta: metav1.ObjectMeta{Name: g.ns}, Rules: rules})
+	controlplane.Create(g.T, rbac.ClusterRoles().Create, &rbacv1.ClusterRole{Name: g.ns, Rules: rules})
 	controlplane.Create(g.T, rbac.ClusterRoleBindings().Create, &rbacv1.ClusterRoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: g.ns},
-		Subjects:   []rbacv1.Subject{serviceAccount(g.ns, "default")},
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: g.ns},
+		Name:     g.ns,
+		Subjects: []rbacv1.Subject{serviceAccount(g.ns, "default")},
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: g.ns},
 	})
 	waitForServiceAccount(g.T, g.clients.Core, g.ns)
 	config, err := controlplane.Shared(g.T).ServiceAccountConfig(g.Context(), g.ns, "default")

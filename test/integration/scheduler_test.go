@@ -64,16 +64,15 @@ func (s *environment) updateLabels(node string, change func(labels map[string]st
 func (s *environment) createPod(claim string, selector map[string]string) {
 	s.Helper()
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: s.ns, Name: "pod-" + claim},
+		Namespace: s.ns, Name: "pod-" + claim,
 		Spec: corev1.PodSpec{
 			Containers:                    []corev1.Container{{Name: "c", Image: "none"}},
 			NodeSelector:                  selector,
 			TerminationGracePeriodSeconds: new(int64),
 			// No controller removes the taint of new nodes.
 			Tolerations: []corev1.Toleration{{Operator: corev1.TolerationOpExists}},
-			Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim},
-			}}},
+			Volumes: []corev1.Volume{{Name: "v",
+				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim}}},
 		},
 	}
 	waitForServiceAccount(s.T, s.clients.Core, s.ns)
@@ -193,7 +192,7 @@ func TestPodIsRescheduledWhenItsNodeIsFull(t *testing.T) {
 // enableStorageCapacity creates a CSIDriver that makes the scheduler check CSIStorageCapacity objects.
 func (s *environment) enableStorageCapacity() {
 	s.Helper()
-	csiDriver := &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: s.ns}, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true), AttachRequired: new(false)}}
+	csiDriver := &storagev1.CSIDriver{Name: s.ns, Spec: storagev1.CSIDriverSpec{StorageCapacity: new(true), AttachRequired: new(false)}}
 	controlplane.Create(s.T, s.clients.Core.StorageV1().CSIDrivers().Create, csiDriver)
 	s.Cleanup(func() {
 		_ = s.clients.Core.StorageV1().CSIDrivers().Delete(context.WithoutCancel(s.Context()), s.ns, metav1.DeleteOptions{}) // Leftover objects do not affect other tests.
@@ -205,7 +204,7 @@ func (s *environment) setCapacity(zone, size string) {
 	s.Helper()
 	capacities := s.clients.Core.StorageV1().CSIStorageCapacities(s.ns)
 	object := &storagev1.CSIStorageCapacity{
-		ObjectMeta: metav1.ObjectMeta{Name: zone}, StorageClassName: s.ns, Capacity: new(resource.MustParse(size)),
+		Name: zone, StorageClassName: s.ns, Capacity: new(resource.MustParse(size)),
 		NodeTopology: &metav1.LabelSelector{MatchLabels: s.segment("zone", zone)},
 	}
 	_, err := capacities.Create(s.Context(), object, metav1.CreateOptions{})

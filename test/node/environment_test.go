@@ -50,7 +50,7 @@ func newEnvironment(t *testing.T, cfg memdriver.Config, args ...string) *environ
 		t.Fatal(err)
 	}
 	class := &snapv1.VolumeSnapshotClass{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, Driver: s.Driver.Name(), DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
+		Name: s.Driver.Name(), Driver: s.Driver.Name(), DeletionPolicy: snapv1.VolumeSnapshotContentDelete,
 	}
 	cluster.Create(t, s.snapshots.SnapshotV1().VolumeSnapshotClasses().Create, class)
 	for _, program := range []string{"csi-snapshotter", "csi-resizer"} {
@@ -137,7 +137,7 @@ func (s *environment) logs(ctx context.Context) string {
 func (s *environment) withNewNamespace(t *testing.T) *environment {
 	t.Helper()
 	namespaces := s.Client.CoreV1().Namespaces()
-	namespace := cluster.Create(t, namespaces.Create, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "test-"}})
+	namespace := cluster.Create(t, namespaces.Create, &corev1.Namespace{GenerateName: "test-"})
 	world, result := *s.World, *s
 	world.Namespace, result.World = namespace.Name, &world
 	t.Cleanup(func() {

@@ -10,7 +10,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	batchv1 "k8s.io/api/batch/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
@@ -80,7 +79,7 @@ func TestPluginShowsAFailingUnmount(t *testing.T) {
 	u := newUser(t)
 	class := u.Class(t, fixture.Class("plain"))
 	u.Claim(t, fixture.Claim("report").Class(class).Size("5Mi"))
-	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Name: "report"}}
+	job := &batchv1.Job{Name: "report"}
 	job.Spec.Template.Spec = Pod("", "true", "report").Spec
 	cluster.Create(t, u.Client.BatchV1().Jobs(u.Namespace).Create, job)
 	u.createSet(t, class, 1, "true")

@@ -127,7 +127,7 @@ func (s *environment) createSet(t *testing.T, class string, replicas int32, comm
 	pod := Pod("", "trap exit TERM; "+command+"; while :; do sleep 1; done", "data")
 	pod.Labels, pod.Spec.RestartPolicy, pod.Spec.Volumes = map[string]string{"app": "set"}, corev1.RestartPolicyAlways, nil
 	sets := s.Client.AppsV1().StatefulSets(s.Namespace)
-	cluster.Create(t, sets.Create, &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Name: "set"}, Spec: appsv1.StatefulSetSpec{
+	cluster.Create(t, sets.Create, &appsv1.StatefulSet{Name: "set", Spec: appsv1.StatefulSetSpec{
 		Replicas: &replicas, PodManagementPolicy: appsv1.ParallelPodManagement,
 		PersistentVolumeClaimRetentionPolicy: &appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy{
 			WhenDeleted: appsv1.DeletePersistentVolumeClaimRetentionPolicyType, WhenScaled: appsv1.DeletePersistentVolumeClaimRetentionPolicyType,
@@ -219,7 +219,7 @@ func rescueDeployment(t *testing.T, s *environment, isPVDeleted bool) {
 	pod := Pod("", "trap exit TERM; "+writeOrRead+"; while :; do sleep 1; done", "data")
 	pod.Labels, pod.Spec.RestartPolicy = map[string]string{"app": "web"}, corev1.RestartPolicyAlways
 	cluster.Create(t, s.Client.AppsV1().Deployments(s.Namespace).Create, &appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Name: "web"},
+		Name: "web",
 		Spec: appsv1.DeploymentSpec{
 			Selector: &metav1.LabelSelector{MatchLabels: pod.Labels}, Template: corev1.PodTemplateSpec{ObjectMeta: pod.ObjectMeta, Spec: pod.Spec},
 		},
@@ -298,7 +298,7 @@ func drainedNode(t *testing.T, s *environment) {
 	s.Bound(t, "data")
 	s.waitForLog(t, "first", func(log string) bool { return log == "written\n" })
 	s.cordon(t, true)
-	eviction := &policyv1.Eviction{ObjectMeta: metav1.ObjectMeta{Name: "first", Namespace: s.Namespace}}
+	eviction := &policyv1.Eviction{Name: "first", Namespace: s.Namespace}
 	if err := pods.EvictV1(t.Context(), eviction); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/onsi/ginkgo/v2/types"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -37,7 +36,7 @@ var skippedTests = []struct{ label, reason string }{
 func TestExternalStorageSuite(t *testing.T) {
 	s := newEnvironment(t, memdriver.Config{Name: memdriver.DefaultName, MutableKeys: []string{"speed"}}, "--capacity-for-immediate-binding")
 	class := &storagev1.VolumeAttributesClass{
-		ObjectMeta: metav1.ObjectMeta{Name: s.Driver.Name()}, DriverName: s.Driver.Name(), Parameters: map[string]string{"speed": "high"},
+		Name: s.Driver.Name(), DriverName: s.Driver.Name(), Parameters: map[string]string{"speed": "high"},
 	}
 	cluster.Create(t, s.Client.StorageV1().VolumeAttributesClasses().Create, class)
 	root, err := cluster.RepoRoot()

@@ -19,7 +19,7 @@ const accountName = "sidecar"
 // shipped roles, because external-provisioner needs different ones.
 func (p *play) useServiceAccount() {
 	client, role := p.cluster.Client(), metav1.ObjectMeta{Name: p.namespace}
-	cluster.Create(p.t, client.CoreV1().ServiceAccounts(p.namespace).Create, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: accountName}})
+	cluster.Create(p.t, client.CoreV1().ServiceAccounts(p.namespace).Create, &corev1.ServiceAccount{Name: accountName})
 	cluster.Create(p.t, client.RbacV1().ClusterRoles().Create, &rbacv1.ClusterRole{ObjectMeta: role})
 	cluster.Create(p.t, client.RbacV1().ClusterRoleBindings().Create, &rbacv1.ClusterRoleBinding{
 		ObjectMeta: role,

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/rest"
@@ -107,7 +106,7 @@ func logFileOf(t *testing.T, name string) string {
 func newPlay(t *testing.T, s subject, name string) *play {
 	c := cluster.Shared(t)
 	namespace := cluster.Create(t, c.Client().CoreV1().Namespaces().Create,
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "parity-"}}).Name
+		&corev1.Namespace{GenerateName: "parity-"}).Name
 	c.CleanUpPVs(t, namespace)
 	config := c.Config()
 	config.WarningHandler = rest.NoWarnings{}

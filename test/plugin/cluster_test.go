@@ -32,7 +32,7 @@ func newCluster(t *testing.T) fakeCluster {
 	pv.Status.LastPhaseTransitionTime = new(metav1.Now())
 
 	objects := append(runningSidecar(t),
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}},
+		&corev1.Namespace{Name: "shop"},
 		fixture.Class("kept").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "72h").Obj(),
 		pv,
 	)
@@ -74,7 +74,7 @@ func runningSidecar(t *testing.T) []fakeapi.Object {
 	lease.Spec.LeaseDurationSeconds = new(int32(3600))
 
 	return []fakeapi.Object{
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: deployment.Namespace}},
+		&corev1.Namespace{Name: deployment.Namespace},
 		&corev1.ServiceAccount{ObjectMeta: named(pod.Spec.ServiceAccountName)},
 		deployment,
 		pod,

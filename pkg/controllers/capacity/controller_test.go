@@ -65,15 +65,13 @@ func TestCreatedObject(t *testing.T) {
 		s.segments.set = map[topology.Segment]bool{{}: true}
 		s.run()
 		want := []*storagev1.CSIStorageCapacity{{
-			ObjectMeta: metav1.ObjectMeta{
-				GenerateName: "csisc-",
-				Namespace:    testNamespace,
-				Labels: map[string]string{
-					"csi.storage.k8s.io/drivername": testDriver,
-					"csi.storage.k8s.io/managed-by": "external-provisioner",
-				},
-				OwnerReferences: []metav1.OwnerReference{*s.cfg.Owner},
+			GenerateName: "csisc-",
+			Namespace:    testNamespace,
+			Labels: map[string]string{
+				"csi.storage.k8s.io/drivername": testDriver,
+				"csi.storage.k8s.io/managed-by": "external-provisioner",
 			},
+			OwnerReferences:  []metav1.OwnerReference{*s.cfg.Owner},
 			NodeTopology:     &metav1.LabelSelector{},
 			StorageClassName: "fast",
 		}}

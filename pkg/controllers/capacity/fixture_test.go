@@ -13,7 +13,6 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-base/metrics"
 	"k8s.io/klog/v2"
@@ -40,7 +39,7 @@ func place(zone, host string) topology.Segment {
 func lateClass(name string) *storagev1.StorageClass {
 	late := storagev1.VolumeBindingWaitForFirstConsumer
 	return &storagev1.StorageClass{
-		ObjectMeta:        metav1.ObjectMeta{Name: name, UID: types.UID("class-" + name), ResourceVersion: "1"},
+		Name: name, UID: types.UID("class-" + name), ResourceVersion: "1",
 		Provisioner:       testDriver,
 		VolumeBindingMode: &late,
 	}

@@ -143,11 +143,9 @@ func plan(pair view, id identity, reported amount) *storagev1.CSIStorageCapacity
 
 func newObject(key Key, id identity, reported amount) *storagev1.CSIStorageCapacity {
 	object := &storagev1.CSIStorageCapacity{
-		ObjectMeta: metav1.ObjectMeta{
-			GenerateName: "csisc-",
-			Namespace:    id.namespace,
-			Labels:       map[string]string{wellknown.LabelDriverName: id.driver, wellknown.LabelManagedBy: id.managedBy},
-		},
+		GenerateName: "csisc-",
+		Namespace:    id.namespace,
+		Labels:       map[string]string{wellknown.LabelDriverName: id.driver, wellknown.LabelManagedBy: id.managedBy},
 		// Selector never returns nil, which would match no node.
 		NodeTopology:      key.Segment.Selector(),
 		StorageClassName:  key.Class,

@@ -158,7 +158,7 @@ func TestKeyOf(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			object := &storagev1.CSIStorageCapacity{ObjectMeta: metav1.ObjectMeta{UID: "u"}, NodeTopology: tc.selector, StorageClassName: "c"}
+			object := &storagev1.CSIStorageCapacity{UID: "u", NodeTopology: tc.selector, StorageClassName: "c"}
 			if got := keyOf(object); got != tc.want {
 				t.Errorf("key %v, want %v", got, tc.want)
 			}

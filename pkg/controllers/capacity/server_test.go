@@ -197,7 +197,7 @@ func (s *server) list(context.Context, metav1.ListOptions) (runtime.Object, erro
 	if s.listErr != nil {
 		return nil, s.listErr
 	}
-	list := &storagev1.CSIStorageCapacityList{ListMeta: metav1.ListMeta{ResourceVersion: fmt.Sprint(s.version)}}
+	list := &storagev1.CSIStorageCapacityList{ResourceVersion: fmt.Sprint(s.version)}
 	for _, object := range s.objects {
 		if !ours(object) {
 			continue

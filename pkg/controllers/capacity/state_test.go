@@ -191,7 +191,7 @@ func (w *world) turn(key Key) (failed bool) {
 func TestRelistedObjectReplacesAnyVersion(t *testing.T) {
 	t.Parallel()
 	at := func(version string) *storagev1.CSIStorageCapacity {
-		return &storagev1.CSIStorageCapacity{ObjectMeta: metav1.ObjectMeta{UID: "uid", ResourceVersion: version}}
+		return &storagev1.CSIStorageCapacity{UID: "uid", ResourceVersion: version}
 	}
 	for name, tc := range map[string]struct{ shown, want string }{
 		"the watch lags":                 {"15", "20"},

@@ -238,7 +238,7 @@ func sweepable(t *testing.T, nodes []string) (*fake.Clientset, *metadatafake.Fak
 	}
 	for _, node := range nodes {
 		metadata = append(metadata, &metav1.PartialObjectMetadata{
-			TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Node"}, ObjectMeta: metav1.ObjectMeta{Name: node},
+			APIVersion: "v1", Kind: "Node", Name: node,
 		})
 	}
 	scheme := metadatafake.NewTestScheme()

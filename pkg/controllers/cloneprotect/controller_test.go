@@ -86,7 +86,7 @@ func abroad() *fixture.ClaimBuilder {
 // granted lets abroad be.
 func granted(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 	return []*gatewayv1beta1.ReferenceGrant{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace},
+		Namespace: namespace,
 		Spec: gatewayv1beta1.ReferenceGrantSpec{
 			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: "other"}},
 			To:   []gatewayv1beta1.ReferenceGrantTo{{Kind: wellknown.KindClaim}},

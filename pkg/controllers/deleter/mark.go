@@ -33,12 +33,10 @@ const markTimeout = 200 * time.Millisecond
 
 // cacheLags is the verdict while the cache doesn't show the mark yet.
 var cacheLags = judgement{
-	Verdict: guard.Verdict{
-		Action:        guard.AwaitSidecar,
-		MayBeDeleting: true,
-		Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
-			"because a new PersistentVolume might use the volume"),
-	},
+	Action:        guard.AwaitSidecar,
+	MayBeDeleting: true,
+	Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
+		"because a new PersistentVolume might use the volume"),
 	isLive: true,
 }
 

@@ -40,7 +40,7 @@ type apiServer struct {
 // newAPIServer returns a server with the namespace "default", which is older than the volumes of any test.
 func newAPIServer() *apiServer {
 	created := metav1.NewTime(time.Now().AddDate(-1, 0, 0))
-	a := &apiServer{server: fakeapi.New(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", CreationTimestamp: created}})}
+	a := &apiServer{server: fakeapi.New(&corev1.Namespace{Name: "default", CreationTimestamp: created})}
 	a.server.Tracker().OnChange = a.changed
 	return a
 }

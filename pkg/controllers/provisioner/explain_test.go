@@ -271,7 +271,7 @@ func (w *world) happens(e *explain.ClaimExplanation, cause string) {
 }
 
 func secretObject(name string) *corev1.Secret {
-	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name}, Data: map[string][]byte{"password": []byte("hush")}}
+	return &corev1.Secret{Namespace: "default", Name: name, Data: map[string][]byte{"password": []byte("hush")}}
 }
 
 func boundSource() *corev1.PersistentVolumeClaim {
@@ -283,7 +283,7 @@ func boundSource() *corev1.PersistentVolumeClaim {
 
 func TestExplainMatchesDeletion(t *testing.T) {
 	t.Parallel()
-	attachment := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: "va"}}
+	attachment := &storagev1.VolumeAttachment{Name: "va"}
 	attachment.Spec.NodeName, attachment.Spec.Source.PersistentVolumeName = "n", new("pv")
 	for name, tc := range map[string]struct {
 		pv         *fixture.PVBuilder

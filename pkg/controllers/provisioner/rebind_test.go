@@ -295,7 +295,7 @@ func TestRebindWaitsForAVolumeThatWasRestoredIntoTheNamespace(t *testing.T) {
 	for _, phase := range []corev1.PersistentVolumePhase{corev1.VolumeReleased, corev1.VolumeBound} {
 		t.Run(string(phase), func(t *testing.T) {
 			withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
-				w.put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", CreationTimestamp: metav1.Now()}})
+				w.put(&corev1.Namespace{Name: "default", CreationTimestamp: metav1.Now()})
 				w.leave("empty")
 				w.changeOld(func(pv *corev1.PersistentVolume) { pv.Status = phaseNow(phase) })
 				w.apply(returning().For(driverName))
@@ -362,7 +362,7 @@ func TestRebindLeavesOutAClaimThatIsFilledFromElsewhere(t *testing.T) {
 
 func TestRebindWarnsARestoredClaimInARecreatedNamespace(t *testing.T) {
 	withEarlierVolume(t, nil, func(_ *testing.T, w *world) {
-		w.put(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "default", CreationTimestamp: metav1.Now()}})
+		w.put(&corev1.Namespace{Name: "default", CreationTimestamp: metav1.Now()})
 		w.apply(returning().For(driverName).Label("velero.io/restore-name", "r"))
 		w.wantGiven("new")
 		w.wantTold(1, "Warning VolumeNotRebound", "PersistentVolume old", deadline)

@@ -520,7 +520,7 @@ func TestOrphanOfALostNodeEndsAfterAnHour(t *testing.T) {
 			inWorld(t, z.use, func(_ *testing.T, w *world) {
 				if tc.terminating || tc.readErr != nil {
 					w.intercept("get", "nodes", func(clienttesting.Action) (bool, runtime.Object, error) {
-						return true, &corev1.Node{ObjectMeta: metav1.ObjectMeta{DeletionTimestamp: new(metav1.Now())}}, tc.readErr
+						return true, &corev1.Node{DeletionTimestamp: new(metav1.Now())}, tc.readErr
 					})
 				}
 				w.driver.answers(always(timedOut)...)

@@ -57,7 +57,7 @@ func anyState(provisioning.State) bool { return true }
 // uncertain returns the state of a claim whose first call had no final answer.
 func uncertain(claim *corev1.PersistentVolumeClaim) provisioning.State {
 	plan := &provisioning.Plan{Claim: claim, Class: fixture.Class("fast").Obj(), Request: &csi.CreateVolumeRequest{Name: "pvc-" + string(claim.UID)}}
-	return provisioning.Uncertain{Operation: provisioning.Operation{Plan: plan, Calls: provisioning.Calls{Unanswered: true}}}
+	return provisioning.Uncertain{Plan: plan, Calls: provisioning.Calls{Unanswered: true}}
 }
 
 // unsaved returns the state of a claim whose PersistentVolume is about to be created for the volume with the handle.

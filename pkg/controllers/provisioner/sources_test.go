@@ -209,7 +209,7 @@ func abroad() *fixture.ClaimBuilder {
 // grantAbroad allows that claim to use the snapshot.
 func grantAbroad(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 	return []*gatewayv1beta1.ReferenceGrant{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace},
+		Namespace: namespace,
 		Spec: gatewayv1beta1.ReferenceGrantSpec{
 			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: "elsewhere"}},
 			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot}},

@@ -20,8 +20,8 @@ import (
 func TestSweepListsOnlyMetadataFromTheWatchCache(t *testing.T) {
 	t.Parallel()
 	list := &metav1.PartialObjectMetadataList{
-		TypeMeta: metav1.TypeMeta{APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadataList"},
-		ListMeta: metav1.ListMeta{ResourceVersion: "7"},
+		APIVersion: "meta.k8s.io/v1", Kind: "PartialObjectMetadataList",
+		ResourceVersion: "7",
 		Items: []metav1.PartialObjectMetadata{
 			{ObjectMeta: fixture.Snapshot("plain").Obj().ObjectMeta}, {ObjectMeta: protectedSnapshot().Obj().ObjectMeta},
 		},

@@ -61,7 +61,7 @@ func content(driver string) *snapv1.VolumeSnapshotContent {
 // granted lets claims of the namespace "other" use all snapshots.
 func granted(namespace string) ([]*gatewayv1beta1.ReferenceGrant, error) {
 	return []*gatewayv1beta1.ReferenceGrant{{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace},
+		Namespace: namespace,
 		Spec: gatewayv1beta1.ReferenceGrantSpec{
 			From: []gatewayv1beta1.ReferenceGrantFrom{{Kind: wellknown.KindClaim, Namespace: "other"}},
 			To:   []gatewayv1beta1.ReferenceGrantTo{{Group: wellknown.GroupSnapshot, Kind: wellknown.KindSnapshot}},

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 )
@@ -17,7 +16,7 @@ import (
 func sidecarWith(t *testing.T, args ...string) *workload.Sidecar {
 	t.Helper()
 	s, err := workload.Find(t.Context(), nil, &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "storage"},
+		Namespace: "storage",
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "csi-provisioner", Args: args, Env: []corev1.EnvVar{
 			{Name: "ADDRESS", Value: "/csi/csi.sock"},
 			{Name: "HIDDEN", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{}}},

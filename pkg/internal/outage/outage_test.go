@@ -339,7 +339,7 @@ func TestCacheThatMayNotWatchKeepsListing(t *testing.T) {
 			list := &storagev1.VolumeAttachmentList{} // Without a resource version, only a probe lists a single item.
 			if attached.Load() {
 				source := storagev1.VolumeAttachmentSource{PersistentVolumeName: new("pv")}
-				list.Items = []storagev1.VolumeAttachment{{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Spec: storagev1.VolumeAttachmentSpec{Source: source}}}
+				list.Items = []storagev1.VolumeAttachment{{Name: "a", Spec: storagev1.VolumeAttachmentSpec{Source: source}}}
 			}
 			return true, list, nil
 		})

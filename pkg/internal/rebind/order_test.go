@@ -13,7 +13,7 @@ func TestLastOfTwoReleasesInOneSecondIsNamed(t *testing.T) {
 	releasedAs := func(name, version string) PassedOver {
 		pv := fixture.PV(name).Phase(corev1.VolumeReleased).Obj()
 		pv.ResourceVersion = version
-		return PassedOver{Volume: Volume{PV: pv}, Reason: FilledElsewhere}
+		return PassedOver{PV: pv, Reason: FilledElsewhere}
 	}
 	got := Unexpected([]PassedOver{releasedAs("a", "99"), releasedAs("last", "100"), releasedAs("z", "98")})
 	if len(got) != 1 || got[0].PV.Name != "last" {
@@ -26,7 +26,7 @@ func TestVolumeOfTheLastClaimIsNamedIfAnOlderOneIsReleasedLater(t *testing.T) {
 	boundAt := func(name, claimVersion string, phase corev1.PersistentVolumePhase) PassedOver {
 		pv := fixture.PV(name).BoundTo(fixture.Claim("data").UID(name).Obj()).Phase(phase).Obj()
 		pv.Spec.ClaimRef.ResourceVersion = claimVersion
-		return PassedOver{Volume: Volume{PV: pv}, Reason: FilledElsewhere}
+		return PassedOver{PV: pv, Reason: FilledElsewhere}
 	}
 	got := Unexpected([]PassedOver{
 		boundAt("oldest", "8", corev1.VolumeReleased), boundAt("missed", "9", corev1.VolumeBound), boundAt("latest", "10", corev1.VolumeReleased),

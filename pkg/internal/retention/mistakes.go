@@ -152,7 +152,7 @@ func (e entry) hintForInvalidValue() string {
 // value, so that package rebind can interpret the value.
 func (e entry) asClass() *storagev1.StorageClass {
 	annotations := map[string]string{e.intendedKey: e.value}
-	return &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Annotations: annotations}}
+	return &storagev1.StorageClass{Annotations: annotations}
 }
 
 // riskOfCorrecting returns a warning if correcting an entry of the class can shorten a delete delay,

@@ -93,7 +93,7 @@ func (w *world) installForCapacity() {
 		w.create(fixture.CSINode(node.Name, driverName, node.Labels))
 	}
 	for _, name := range []string{firstPod, secondPod, updatedPod} {
-		w.create(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
+		w.create(&corev1.Pod{Namespace: namespace, Name: name})
 	}
 	applyWorkload(w)
 }

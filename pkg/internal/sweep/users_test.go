@@ -202,8 +202,8 @@ func attach(w *world) bool {
 func startPod(w *world) bool {
 	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: mainPVC}}
 	return w.create(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: mainPVC},
-		Spec:       corev1.PodSpec{NodeName: firstPod, Volumes: []corev1.Volume{{Name: mainPVC, VolumeSource: source}}},
-		Status:     corev1.PodStatus{Phase: corev1.PodRunning},
+		Namespace: namespace, Name: mainPVC,
+		Spec:   corev1.PodSpec{NodeName: firstPod, Volumes: []corev1.Volume{{Name: mainPVC, VolumeSource: source}}},
+		Status: corev1.PodStatus{Phase: corev1.PodRunning},
 	})
 }

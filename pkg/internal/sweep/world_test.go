@@ -17,7 +17,6 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
@@ -185,8 +184,8 @@ func ignoreLingeringGoroutines() {
 func (w *world) setUp() {
 	w.api.Tracker().OnChange = w.observe
 	w.running.Go(w.runKubernetes)
-	w.create(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}})
-	w.create(&storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}})
+	w.create(&corev1.Namespace{Name: namespace})
+	w.create(&storagev1.CSIDriver{Name: driverName})
 	for _, node := range []string{firstPod, secondPod} {
 		w.create(fixture.Node(node, map[string]string{topologyKey: node}))
 	}

@@ -8,7 +8,6 @@ package undo
 
 import (
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -22,8 +21,8 @@ const RestoreWarning = "Don't restore a backup into the new PVC: " +
 // the namespace of the volume's claimRef, which must not be nil.
 func ClaimFor(pv *corev1.PersistentVolume, name string) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: wellknown.KindClaim},
-		ObjectMeta: metav1.ObjectMeta{Namespace: pv.Spec.ClaimRef.Namespace, Name: name},
+		APIVersion: "v1", Kind: wellknown.KindClaim,
+		Namespace: pv.Spec.ClaimRef.Namespace, Name: name,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			VolumeName:                pv.Name,
 			StorageClassName:          new(storagehelpers.GetPersistentVolumeClass(pv)),

@@ -24,8 +24,8 @@ func TestRollout(t *testing.T) {
 			status.State.Waiting = &corev1.ContainerStateWaiting{Reason: waiting}
 		}
 		return &corev1.Pod{
-			ObjectMeta: metav1.ObjectMeta{Name: image, CreationTimestamp: metav1.NewTime(now.Add(-age))},
-			Spec:       spec(image), Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{status}},
+			Name: image, CreationTimestamp: metav1.NewTime(now.Add(-age)),
+			Spec: spec(image), Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{status}},
 		}
 	}
 	old := pod("old", time.Hour, "")
@@ -59,7 +59,7 @@ func TestRollout(t *testing.T) {
 		"no new pod can be created": {status: refused, pods: []*corev1.Pod{old}, stalled: true, cause: "exceeded quota"},
 	} {
 		w := Of(&appsv1.Deployment{
-			ObjectMeta: metav1.ObjectMeta{Generation: 2}, Status: tc.status,
+			Generation: 2, Status: tc.status,
 			Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec("new")}},
 		})
 		got := w.Rollout(tc.pods, "sidecar", now)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 	"sigs.k8s.io/yaml"
 
@@ -15,12 +14,12 @@ import (
 
 func find(t *testing.T, spec, container string) (*workload.Sidecar, error) {
 	t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Labels: map[string]string{"a/b": "label"}}}
+	pod := &corev1.Pod{Namespace: "ns", Labels: map[string]string{"a/b": "label"}}
 	if err := yaml.UnmarshalStrict([]byte(spec), &pod.Spec); err != nil {
 		t.Fatal(err)
 	}
 	client := fake.NewClientset(&corev1.ConfigMap{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "map"}, Data: map[string]string{"A": "mapped"},
+		Namespace: "ns", Name: "map", Data: map[string]string{"A": "mapped"},
 	})
 	s, err := workload.Find(t.Context(), client, pod, container)
 	for _, action := range client.Actions() {

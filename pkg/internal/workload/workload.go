@@ -75,7 +75,7 @@ func Of(object metav1.Object) *Workload {
 
 	pod := object.(*corev1.Pod)
 	return &Workload{
-		Ref:  Ref{Kind: Pod, Name: pod.Name},
+		Kind: Pod, Name: pod.Name,
 		Pod:  pod,
 		meta: pod.ObjectMeta,
 	}
@@ -90,7 +90,7 @@ func fromTemplate(
 	pod.Name = ""
 
 	return &Workload{
-		Ref:      Ref{Kind: kind, Name: meta.Name},
+		Kind: kind, Name: meta.Name,
 		Pod:      pod,
 		Selector: selector,
 		meta:     meta,

@@ -69,7 +69,7 @@ func Fail(w http.ResponseWriter, code int, reason metav1.StatusReason) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(metav1.Status{ // The client may have disconnected.
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Status"},
-		Status:   metav1.StatusFailure, Code: int32(code), Reason: reason, Message: "injected " + string(reason),
+		APIVersion: "v1", Kind: "Status",
+		Status: metav1.StatusFailure, Code: int32(code), Reason: reason, Message: "injected " + string(reason),
 	})
 }

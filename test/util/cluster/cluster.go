@@ -137,11 +137,11 @@ func (c *Cluster) prepare() (err error) {
 		}
 	}
 	c.admin = &rest.Config{
-		Host:            fmt.Sprintf("https://127.0.0.1:%d", c.ports.apiServer),
-		BearerToken:     c.pki.token,
-		TLSClientConfig: rest.TLSClientConfig{CAData: c.pki.caCert},
-		QPS:             -1,
-		UserAgent:       "test-admin",
+		Host:        fmt.Sprintf("https://127.0.0.1:%d", c.ports.apiServer),
+		BearerToken: c.pki.token,
+		CAData:      c.pki.caCert,
+		QPS:         -1,
+		UserAgent:   "test-admin",
 	}
 	if c.clientset, err = kubernetes.NewForConfig(c.admin); err != nil {
 		return err

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { os.Exit(Main(m, Options{Scheduler: true})) }
 func namespace(t *testing.T, c *Cluster) string {
 	t.Helper()
 	ns, err := c.Client().CoreV1().Namespaces().Create(t.Context(),
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "cluster-"}}, metav1.CreateOptions{})
+		&corev1.Namespace{GenerateName: "cluster-"}, metav1.CreateOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +54,7 @@ func TestAClaimIsBoundToAVolume(t *testing.T) {
 	c := Shared(t)
 	ns := namespace(t, c)
 	pv := &corev1.PersistentVolume{
-		ObjectMeta: metav1.ObjectMeta{Name: ns},
+		Name: ns,
 		Spec: corev1.PersistentVolumeSpec{
 			Capacity:               quantity("1Gi"),
 			AccessModes:            []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
@@ -66,7 +66,7 @@ func TestAClaimIsBoundToAVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: "claim"},
+		Name: "claim",
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes:      pv.Spec.AccessModes,
 			Resources:        corev1.VolumeResourceRequirements{Requests: quantity("1Gi")},
@@ -88,7 +88,7 @@ func TestAPodIsScheduledToANodeThatATestMakes(t *testing.T) {
 	ns := namespace(t, c)
 	allocatable := corev1.ResourceList{corev1.ResourcePods: resource.MustParse("10")}
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: ns, Labels: map[string]string{"for": ns}},
+		Name: ns, Labels: map[string]string{"for": ns},
 		Status: corev1.NodeStatus{
 			Capacity: allocatable, Allocatable: allocatable,
 			Conditions: []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}},
@@ -98,7 +98,7 @@ func TestAPodIsScheduledToANodeThatATestMakes(t *testing.T) {
 		t.Fatal(err)
 	}
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: "pod"},
+		Name: "pod",
 		Spec: corev1.PodSpec{
 			NodeSelector: node.Labels,
 			Containers:   []corev1.Container{{Name: "c", Image: "none"}},
@@ -131,16 +131,16 @@ func TestAServiceAccountHasOnlyTheRightsItWasGiven(t *testing.T) {
 		t.Fatalf("listing secrets without a right: want Forbidden, got %v", err)
 	}
 	role := &rbacv1.Role{
-		ObjectMeta: metav1.ObjectMeta{Name: "reader"},
-		Rules:      []rbacv1.PolicyRule{{APIGroups: []string{""}, Resources: []string{"secrets"}, Verbs: []string{"list"}}},
+		Name:  "reader",
+		Rules: []rbacv1.PolicyRule{{APIGroups: []string{""}, Resources: []string{"secrets"}, Verbs: []string{"list"}}},
 	}
 	if _, err := c.Client().RbacV1().Roles(ns).Create(t.Context(), role, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	binding := &rbacv1.RoleBinding{
-		ObjectMeta: metav1.ObjectMeta{Name: "reader"},
-		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: "reader"},
-		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: "default"}},
+		Name:     "reader",
+		RoleRef:  rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "Role", Name: "reader"},
+		Subjects: []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: "default"}},
 	}
 	if _, err := c.Client().RbacV1().RoleBindings(ns).Create(t.Context(), binding, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)

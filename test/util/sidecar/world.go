@@ -33,7 +33,7 @@ func NewWorld(tb testing.TB, c *cluster.Cluster, cfg memdriver.Config, features 
 	tb.Helper()
 	w := &World{Cluster: c, Client: c.Client()}
 	namespace, err := w.Client.CoreV1().Namespaces().Create(tb.Context(),
-		&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "world-"}}, metav1.CreateOptions{})
+		&corev1.Namespace{GenerateName: "world-"}, metav1.CreateOptions{})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func leaderLease(key string) change {
 	return func(w *world) {
 		namespace, holder, _ := strings.Cut(key, "/")
 		with(&coordinationv1.Lease{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: election.LeaseName(w.pv.Spec.CSI.Driver)},
+			Namespace: namespace, Name: election.LeaseName(w.pv.Spec.CSI.Driver),
 			Spec: coordinationv1.LeaseSpec{
 				HolderIdentity:       &holder,
 				RenewTime:            &metav1.MicroTime{Time: noon},
@@ -191,7 +191,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 	}
 	unnamed := func(key string) change { return all(sidecarPod(key), probed, naming()) }
 	otherClass := with(fixture.Class("other").Provisioner(otherDriver).Obj())
-	registered := with(&storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driverName}})
+	registered := with(&storagev1.CSIDriver{Name: driverName})
 	// This sidecar doesn't name its driver, and the cluster has two.
 	nameless := all(otherClass, unnamed("storage/one"))
 	// Only the sidecar of the other driver has a delay.
@@ -209,12 +209,12 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 	})
 	fromConfigMap := all(
 		with(&corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "settings"},
-			Data:       map[string]string{"DELAY": "24h"},
+			Namespace: "storage", Name: "settings",
+			Data: map[string]string{"DELAY": "24h"},
 		}),
 		sidecarPod("storage/leader", elected, "--delete-delay=$(DELAY)"),
 		onLast(func(p *corev1.Pod) {
-			settings := &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "settings"}}
+			settings := &corev1.ConfigMapEnvSource{Name: "settings"}
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: settings}}
 		}),
 	)

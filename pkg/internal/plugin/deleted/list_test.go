@@ -65,7 +65,7 @@ func TestNamespacesAreListedOnceOrReadOneByOne(t *testing.T) {
 	t.Parallel()
 	for canList, wantRequests := range map[bool]int{true: 1, false: 3} {
 		w := newWorld(second, func(w *world) { w.namespace, w.pv.Spec.ClaimRef.Namespace = "", "gone" })
-		client := fake.NewSimpleClientset(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "team", DeletionTimestamp: &metav1.Time{Time: noon}}})
+		client := fake.NewSimpleClientset(&corev1.Namespace{Name: "team", DeletionTimestamp: &metav1.Time{Time: noon}})
 		client.PrependReactor("list", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
 			return !canList, nil, forbidden("namespaces")
 		})

@@ -49,13 +49,11 @@ func saveClaim(claim *corev1.PersistentVolumeClaim) *savedClaim {
 // cloned again.
 func (c *savedClaim) claimFor(p plan) *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:   p.target.Namespace,
-			Name:        p.target.Name,
-			Labels:      c.Labels,
-			Annotations: c.Annotations,
-		},
-		Spec: c.Spec,
+		Namespace:   p.target.Namespace,
+		Name:        p.target.Name,
+		Labels:      c.Labels,
+		Annotations: c.Annotations,
+		Spec:        c.Spec,
 	}
 	claim.Spec.VolumeName = p.pv.Name
 	return claim

@@ -203,7 +203,7 @@ func TestPVCThatCannotBeCreatedIsNoSuccess(t *testing.T) {
 func TestWhatIsReadDecidesTheWrites(t *testing.T) {
 	t.Parallel()
 	const reservedOnce = "exit 0 reserved | the data is safe, [^|]* | after " + patchOfV
-	namesakeInShop := all(second, with(&corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}), func(w *world) {
+	namesakeInShop := all(second, with(&corev1.Namespace{Name: "shop"}), func(w *world) {
 		w.pv.Spec.ClaimRef.Namespace = "shop"
 	})
 	classIsGone := all(onVolume(wellknown.AnnDeleteDelay, "24h"), func(w *world) { w.pv.Spec.StorageClassName = "gone" })

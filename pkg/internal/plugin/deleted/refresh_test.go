@@ -9,7 +9,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -18,7 +17,7 @@ func (s *served) refreshed() (description string) {
 	s.t.Helper()
 	command := s.command("undelete data -n team").(*undeleteCommand)
 	s.frozen = true
-	requests := []request{{Object: query.Object{Namespace: "team", Claim: "data"}}}
+	requests := []request{{Namespace: "team", Claim: "data"}}
 	s.inSimulatedTime(func(ctx context.Context) {
 		c, snap := s.read(ctx, command.Options)
 		u := command.newUndeleter(snap, c)

@@ -274,7 +274,7 @@ func TestRestartUnderAQuota(t *testing.T) {
 		{ofClass, "1", "0", "exit 1 refused+Retain"},
 	} {
 		s := simulate(t, heldByWeb, func(w *world) {
-			quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "q"}}
+			quota := &corev1.ResourceQuota{Namespace: "team", Name: "q"}
 			quota.Status.Used = corev1.ResourceList{tc.resource: resource.MustParse(tc.used)}
 			quota.Status.Hard = corev1.ResourceList{tc.resource: resource.MustParse(tc.hard)}
 			w.quotas = append(w.quotas, quota)
@@ -296,7 +296,7 @@ func TestRestartUnderTheQuotaOfANewDefaultClass(t *testing.T) {
 	s := simulate(t, heldByReplica, func(w *world) {
 		w.sets[0].Spec.VolumeClaimTemplates[0].Spec.StorageClassName = nil
 		w.inventory.Classes["new"] = fixture.Class("new").Annotation("storageclass.kubernetes.io/is-default-class", "true").Obj()
-		quota := &corev1.ResourceQuota{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "q"}}
+		quota := &corev1.ResourceQuota{Namespace: "team", Name: "q"}
 		quota.Status.Hard = corev1.ResourceList{"new.storageclass.storage.k8s.io/persistentvolumeclaims": resource.MustParse("0")}
 		w.quotas = append(w.quotas, quota)
 		w.errs[createClaims] = apierrors.NewForbidden(corev1.Resource("persistentvolumeclaims"), "data", errors.New("exceeded quota: q"))

@@ -55,7 +55,7 @@ func simulateOn(t *testing.T, server *fakeapi.Server, w *world) *simulation {
 		}
 	}
 	if facts := w.namespaces["team"]; !facts.isMissing || !facts.deleted.IsZero() {
-		namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "team", CreationTimestamp: metav1.NewTime(facts.created)}}
+		namespace := &corev1.Namespace{Name: "team", CreationTimestamp: metav1.NewTime(facts.created)}
 		if facts.isMissing {
 			namespace.DeletionTimestamp = &metav1.Time{Time: facts.deleted}
 		}

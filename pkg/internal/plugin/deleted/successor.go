@@ -53,14 +53,12 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 		return name == undo.FinalizerPVInUse || undo.IsAttacherFinalizer(name)
 	})
 	pv := &corev1.PersistentVolume{
-		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PersistentVolume"},
-		ObjectMeta: metav1.ObjectMeta{
-			Name:        old.Name,
-			Labels:      maps.Clone(old.Labels),
-			Annotations: maps.Clone(old.Annotations),
-			Finalizers:  finalizers,
-		},
-		Spec: *old.Spec.DeepCopy(),
+		APIVersion: "v1", Kind: "PersistentVolume",
+		Name:        old.Name,
+		Labels:      maps.Clone(old.Labels),
+		Annotations: maps.Clone(old.Annotations),
+		Finalizers:  finalizers,
+		Spec:        *old.Spec.DeepCopy(),
 	}
 
 	// Users take the newest volume for the empty one, so the commands keep showing the original age.

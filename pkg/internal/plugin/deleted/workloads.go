@@ -72,14 +72,14 @@ func (w workloads) expectedPods() []*corev1.Pod {
 func placeholderPod(set *appsv1.StatefulSet, replica waits.Replica) *corev1.Pod {
 	owner := metav1.NewControllerRef(set, statefulSetKind.WithVersion("v1"))
 	pod := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Name: replica.PodName(), OwnerReferences: []metav1.OwnerReference{*owner}},
-		Spec:       corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
+		Name: replica.PodName(), OwnerReferences: []metav1.OwnerReference{*owner},
+		Spec: corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
 	}
 	for _, template := range set.Spec.VolumeClaimTemplates {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: replica.ClaimName(template.Name)}
 		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{
-			Name:         template.Name,
-			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: claim},
+			Name:                  template.Name,
+			PersistentVolumeClaim: claim,
 		})
 	}
 	return pod
@@ -96,13 +96,11 @@ func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.
 
 		selector := ptr.Deref(set.Spec.Selector, metav1.LabelSelector{})
 		return set, &corev1.PersistentVolumeClaim{
-			ObjectMeta: metav1.ObjectMeta{
-				Namespace:   set.Namespace,
-				Name:        name,
-				Labels:      labels.Merge(template.Labels, selector.MatchLabels),
-				Annotations: maps.Clone(template.Annotations),
-			},
-			Spec: *template.Spec.DeepCopy(),
+			Namespace:   set.Namespace,
+			Name:        name,
+			Labels:      labels.Merge(template.Labels, selector.MatchLabels),
+			Annotations: maps.Clone(template.Annotations),
+			Spec:        *template.Spec.DeepCopy(),
 		}
 	}
 	return nil, nil

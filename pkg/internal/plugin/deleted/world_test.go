@@ -132,7 +132,7 @@ func namespaceDeleted(w *world) {
 // pod adds a Ready pod of a ReplicaSet that uses the claims.
 func pod(name string, claims ...string) change {
 	return func(w *world) {
-		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: name}, Spec: corev1.PodSpec{NodeName: "node"}}
+		p := &corev1.Pod{Namespace: "team", Name: name, Spec: corev1.PodSpec{NodeName: "node"}}
 		p.UID, p.Labels, p.Finalizers = types.UID(name), map[string]string{"replica": name}, []string{"example.com/kubelet"}
 		p.OwnerReferences, p.Status.Conditions = owner("apps/v1", "ReplicaSet", "web"), readyCondition()
 		for _, claim := range claims {
@@ -184,7 +184,7 @@ func owner(apiVersion, kind, name string) []metav1.OwnerReference {
 // statefulSet adds Ready replicas with the claims data-db-N, which must be added separately, and with the shared claims.
 func statefulSet(replicas int, shared ...string) change {
 	return func(w *world) {
-		set := &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "db", UID: "db"}}
+		set := &appsv1.StatefulSet{Namespace: "team", Name: "db", UID: "db"}
 		set.Spec.Replicas = new(int32(replicas))
 		set.Spec.VolumeClaimTemplates = []corev1.PersistentVolumeClaim{*fixture.BareClaim("data").Class("c").Obj()}
 		for i := range replicas {
@@ -265,6 +265,6 @@ func pinned(w *world) {
 
 func withEphemeral(w *world) {
 	p := w.lastPod()
-	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: "tmp", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}})
+	p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{Name: "tmp", Ephemeral: &corev1.EphemeralVolumeSource{}})
 	all(healthy(p.Name+"-tmp"), ownedBy(p.Name+"-tmp", "v1", "Pod", p.Name))(w)
 }

@@ -132,11 +132,9 @@ func (r *Reader) listNamespaces(ctx context.Context) (map[string]*corev1.Namespa
 	byName := map[string]*corev1.Namespace{}
 	add := func(namespace *corev1.Namespace) {
 		byName[namespace.Name] = &corev1.Namespace{
-			ObjectMeta: metav1.ObjectMeta{
-				CreationTimestamp: namespace.CreationTimestamp,
-				DeletionTimestamp: namespace.DeletionTimestamp,
-			},
-			Status: namespace.Status,
+			CreationTimestamp: namespace.CreationTimestamp,
+			DeletionTimestamp: namespace.DeletionTimestamp,
+			Status:            namespace.Status,
 		}
 	}
 	if r.namespace == metav1.NamespaceAll {
@@ -160,9 +158,9 @@ func (r *Reader) listNodes(ctx context.Context) ([]*corev1.Node, error) {
 	var nodes []*corev1.Node
 	err := locate.Each(ctx, pagedQuery("nodes"), r.client.CoreV1().Nodes().List, func(node *corev1.Node) {
 		nodes = append(nodes, &corev1.Node{
-			ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels},
-			Spec:       corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, Taints: node.Spec.Taints},
-			Status:     corev1.NodeStatus{Conditions: node.Status.Conditions},
+			Name: node.Name, Labels: node.Labels,
+			Spec:   corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, Taints: node.Spec.Taints},
+			Status: corev1.NodeStatus{Conditions: node.Status.Conditions},
 		})
 	})
 	return nodes, err

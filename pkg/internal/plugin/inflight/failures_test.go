@@ -6,7 +6,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
@@ -22,7 +21,7 @@ func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
 		claim := operations.Object{Namespace: fmt.Sprint("team-", i%2), UID: types.UID(fmt.Sprint(i))}
 		claims = append(claims, claim)
 		events = append(events, &corev1.Event{
-			ObjectMeta:     metav1.ObjectMeta{Namespace: claim.Namespace, Name: string(claim.UID)},
+			Namespace: claim.Namespace, Name: string(claim.UID),
 			InvolvedObject: corev1.ObjectReference{UID: claim.UID},
 			Type:           corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: string(claim.UID),
 		})
@@ -31,7 +30,7 @@ func TestFailuresOfANamespaceAreListedOnce(t *testing.T) {
 	client := fake.NewClientset(events...)
 	f := newFailureReader(client)
 	for _, claim := range claims {
-		record := operations.Record{Lease: &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "csi"}}, Operation: &operations.Operation{Claim: claim}}
+		record := operations.Record{Lease: &coordinationv1.Lease{Namespace: "csi"}, Operation: &operations.Operation{Claim: claim}}
 		if got, err := f.lastFailure(t.Context(), record); err != nil || got == nil || got.Message != string(claim.UID) {
 			t.Errorf("claim %s: %+v, %v", claim.UID, got, err)
 		}

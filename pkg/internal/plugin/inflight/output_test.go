@@ -8,7 +8,6 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -41,10 +40,10 @@ func TestAnOrphanNamesItsWayOut(t *testing.T) {
 	op := &operations.Operation{VolumeName: "v", SelectedNode: "retired"}
 	op.Progress = provisioning.Progress{Open: true, OrphanedSince: time.Now()}
 	client := fakeapi.New(&corev1.Event{
-		ObjectMeta: metav1.ObjectMeta{Name: "timeout"},
-		Type:       corev1.EventTypeWarning,
-		Reason:     "ProvisioningFailed",
-		Message:    "if the driver needs longer, raise --timeout",
+		Name:    "timeout",
+		Type:    corev1.EventTypeWarning,
+		Reason:  "ProvisioningFailed",
+		Message: "if the driver needs longer, raise --timeout",
 	})
 
 	var r operationsReport

@@ -12,7 +12,6 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -27,10 +26,10 @@ import (
 func running(name string) *Deployed {
 	spec := corev1.PodSpec{NodeName: "n", Containers: []corev1.Container{{Name: "csi-provisioner"}, {Name: "plugin"}, {Name: "csi-attacher"}}}
 	d := sidecarsIn(workload.Of(&appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name},
-		Spec:       appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
+		Namespace: "ns", Name: name,
+		Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
 	}))[0]
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name + "-5d8f7c6b9d-x2x7q"}, Spec: spec}
+	pod := &corev1.Pod{Namespace: "ns", Name: name + "-5d8f7c6b9d-x2x7q", Spec: spec}
 	for _, c := range spec.Containers {
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses,
 			corev1.ContainerStatus{Name: c.Name, Ready: true, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}})
@@ -77,7 +76,7 @@ func TestHealth(t *testing.T) {
 			crash(d, 1)
 		}},
 		"a provisioner whose volumes are not CSI": {driver: "nfs", want: "unknown  provisioner nfs is not a CSI driver", change: func(inv *Inventory, _ *Deployed) {
-			inv.NoteVolume(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{wellknown.AnnProvisionedBy: "nfs"}}})
+			inv.NoteVolume(&corev1.PersistentVolume{Annotations: map[string]string{wellknown.AnnProvisionedBy: "nfs"}})
 		}},
 		"a leader without workers": {change: func(inv *Inventory, d *Deployed) { lead(inv, 0); d.Options.Work.Workers = 0 }, want: "down SidecarDown"},
 		"a late clock":             {change: func(inv *Inventory, _ *Deployed) { lead(inv, 20*time.Second) }, want: "unknown"},

@@ -6,7 +6,6 @@ import (
 
 	authorizationv1 "k8s.io/api/authorization/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -18,7 +17,7 @@ import (
 func TestOnlyAnUndoubtedLeaderIsInspected(t *testing.T) {
 	t.Parallel()
 	const holder = "leader_0123456789abcdef"
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "leader"}}
+	pod := &corev1.Pod{Namespace: "ns", Name: "leader"}
 	pod.Spec.Containers = []corev1.Container{{Name: "csi-provisioner", Image: "csi-provisioner:v1", Args: []string{"--leader-election"}}}
 
 	for name, tc := range map[string]struct {

@@ -24,7 +24,7 @@ import (
 var now = time.Unix(1_000_000, 0)
 
 func lease(namespace, holder string, age time.Duration) *coordinationv1.Lease {
-	return &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "d"}, Spec: coordinationv1.LeaseSpec{
+	return &coordinationv1.Lease{Namespace: namespace, Name: "d", Spec: coordinationv1.LeaseSpec{
 		HolderIdentity: &holder, LeaseDurationSeconds: new(int32(15)), RenewTime: &metav1.MicroTime{Time: now.Add(-age)},
 	}}
 }
@@ -75,10 +75,9 @@ func TestLeadership(t *testing.T) {
 // Without the right to list Leases they are read by name, and the result says so.
 func TestOperationsByName(t *testing.T) {
 	t.Parallel()
-	client := fake.NewClientset(&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{
+	client := fake.NewClientset(&coordinationv1.Lease{
 		Namespace: "ns", Name: "d-op-0",
-		Labels: map[string]string{wellknown.LabelOperationsOf: "d"}, Annotations: map[string]string{wellknown.AnnOperation: "{"},
-	}})
+		Labels: map[string]string{wellknown.LabelOperationsOf: "d"}, Annotations: map[string]string{wellknown.AnnOperation: "{"}})
 	client.PrependReactor("list", "leases", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, nil, apierrors.NewForbidden(coordinationv1.Resource("leases"), "", errors.New("no"))
 	})
@@ -96,10 +95,9 @@ func TestDefaultClass(t *testing.T) {
 		beta   = "storageclass.beta.kubernetes.io/is-default-class"
 	)
 	class := func(annotation, value string, age time.Duration) *storagev1.StorageClass {
-		return &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{
+		return &storagev1.StorageClass{
 			Annotations:       map[string]string{annotation: value},
-			CreationTimestamp: metav1.NewTime(now.Add(-age)),
-		}}
+			CreationTimestamp: metav1.NewTime(now.Add(-age))}
 	}
 	old := class(stable, "true", time.Hour)
 

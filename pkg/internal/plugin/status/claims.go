@@ -78,11 +78,9 @@ func (d *driver) claimFacts(claim *corev1.PersistentVolumeClaim) waits.ClaimFact
 		NamespaceErr:        d.namespaces[claim.Namespace].err,
 		PublishesCapacity:   d.publishesCapacity(),
 		Cluster:             &d.onDemand.Cluster,
-		Users: waits.Users{
-			Clones:     d.claimsBySource[source.ClaimKey(claim.Namespace, claim.Name)],
-			Records:    d.ownRecords,
-			RecordsErr: d.recordsErr,
-		},
+		Clones:              d.claimsBySource[source.ClaimKey(claim.Namespace, claim.Name)],
+		Records:             d.ownRecords,
+		RecordsErr:          d.recordsErr,
 	}
 	if waits.NeedsOriginal(claim, pv) {
 		original := guard.ClaimOf(pv)

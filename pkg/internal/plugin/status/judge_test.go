@@ -33,7 +33,7 @@ func healthy() *snapshot {
 		"fast": fixture.Class("fast").Provisioner(name).Obj(),
 		"late": fixture.Class("late").Provisioner(name).WaitForFirstConsumer().Obj(),
 	}}
-	s.Leases = []*coordinationv1.Lease{{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: coordinationv1.LeaseSpec{
+	s.Leases = []*coordinationv1.Lease{{Name: name, Spec: coordinationv1.LeaseSpec{
 		HolderIdentity: new("pod_0123456789abcdef"), LeaseDurationSeconds: new(int32(15)), RenewTime: &metav1.MicroTime{Time: now},
 	}}}
 	return s
@@ -108,10 +108,9 @@ func TestJudge(t *testing.T) {
 		"the first pod after a year": {func(s *snapshot) {
 			s.claim(fixture.Claim("c").Class("late"), 9000*time.Hour)
 			s.pods.Add(&corev1.Pod{
-				ObjectMeta: metav1.ObjectMeta{Namespace: "default", CreationTimestamp: metav1.NewTime(now.Add(-time.Second))},
-				Spec: corev1.PodSpec{Volumes: []corev1.Volume{{VolumeSource: corev1.VolumeSource{
-					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"},
-				}}}},
+				Namespace: "default", CreationTimestamp: metav1.NewTime(now.Add(-time.Second)),
+				Spec: corev1.PodSpec{Volumes: []corev1.Volume{{
+					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}}},
 			})
 		}, verdictOK, "1 waiting PodNotScheduled"},
 		"a populator":                 {func(s *snapshot) { s.claim(plain().From("example.com", "Image", "i"), time.Hour) }, verdictOK, "1 waiting Populator"},

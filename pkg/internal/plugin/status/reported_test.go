@@ -18,7 +18,7 @@ func (s *snapshot) warn(object types.UID, message string, age time.Duration) {
 	s.addEvent(&corev1.Event{
 		InvolvedObject: corev1.ObjectReference{UID: object},
 		Type:           corev1.EventTypeWarning,
-		ObjectMeta:     metav1.ObjectMeta{Namespace: "default"},
+		Namespace:      "default",
 		Reason:         "ProvisioningFailed",
 		Message:        message,
 		LastTimestamp:  metav1.NewTime(now.Add(-age)),

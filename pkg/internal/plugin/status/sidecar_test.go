@@ -21,7 +21,7 @@ import (
 // sockets has their paths.
 func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployment, *corev1.Pod)) *snapshot {
 	t.Helper()
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "pod", Labels: map[string]string{"app": "csi"}}}
+	pod := &corev1.Pod{Namespace: "ns", Name: "pod", Labels: map[string]string{"app": "csi"}}
 	var objects []runtime.Object
 	for i, driver := range []string{"a", "b", "c"} {
 		container := "xyz"[i : i+1]
@@ -29,10 +29,10 @@ func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployme
 			Name: container, Image: "example.com/csi-provisioner:v1", Args: []string{"--leader-election", "--csi-address=" + sockets[i]},
 		})
 		pod.Status.ContainerStatuses = append(pod.Status.ContainerStatuses, corev1.ContainerStatus{Name: container, Ready: true})
-		objects = append(objects, &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: driver}},
-			&coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: driver}, Spec: healthy().Leases[0].Spec})
+		objects = append(objects, &storagev1.CSIDriver{Name: driver},
+			&coordinationv1.Lease{Namespace: "ns", Name: driver, Spec: healthy().Leases[0].Spec})
 	}
-	deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "csi"}, Spec: appsv1.DeploymentSpec{
+	deployment := &appsv1.Deployment{Namespace: "ns", Name: "csi", Spec: appsv1.DeploymentSpec{
 		Replicas: new(int32(1)), Selector: &metav1.LabelSelector{MatchLabels: pod.Labels}, Template: corev1.PodTemplateSpec{Spec: pod.Spec},
 	}}
 	change(deployment, pod)
@@ -91,13 +91,13 @@ func TestAWorkloadFoundByEliminationIsAPossibility(t *testing.T) {
 			"if so, Deployment ns/csi has no pod: see its events Workload possibly Deployment ns/csi, pods ready: 0 of 1 Version",
 		"/d/csi.sock": "Sidecar down: Deployment ns/csi has no pod: see its events Workload Deployment ns/csi, pods ready: 0 of 1 Version",
 	} {
-		deployment := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "csi"}, Spec: appsv1.DeploymentSpec{
+		deployment := &appsv1.Deployment{Namespace: "ns", Name: "csi", Spec: appsv1.DeploymentSpec{
 			Replicas: new(int32(1)), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": "csi"}},
 			Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{
 				Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1", Args: []string{"--leader-election", "--csi-address=" + socket},
 			}}}},
 		}}
-		client := fake.NewClientset(deployment, &storagev1.CSIDriver{ObjectMeta: metav1.ObjectMeta{Name: name}}, healthy().Classes["fast"])
+		client := fake.NewClientset(deployment, &storagev1.CSIDriver{Name: name}, healthy().Classes["fast"])
 		s := newSnapshot()
 		s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
 

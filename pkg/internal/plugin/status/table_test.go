@@ -7,7 +7,6 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -25,8 +24,8 @@ func init() { query.RememberCommands() }
 func (s *snapshot) deploy() {
 	spec := corev1.PodSpec{Containers: []corev1.Container{{Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1.1.0"}}}
 	w := workload.Of(&appsv1.Deployment{
-		ObjectMeta: metav1.ObjectMeta{Namespace: "storage", Name: "controller"},
-		Spec:       appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
+		Namespace: "storage", Name: "controller",
+		Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: spec}, Replicas: new(int32(1))},
 	})
 	pod := w.Pod.DeepCopy()
 	pod.Name, pod.Status.ContainerStatuses = "controller-5d8f7c6b9d-x2x7q", []corev1.ContainerStatus{{Name: "csi-provisioner", Ready: true}}

@@ -25,8 +25,8 @@ func (s *snapshot) terminating(claimName string) {
 	s.addClaim(claim)
 	source := corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claimName}}
 	s.pods.Add(&corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{Namespace: claim.Namespace, Name: "user-of-" + claimName},
-		Spec:       corev1.PodSpec{NodeName: "node-of-" + claimName, Volumes: []corev1.Volume{{VolumeSource: source}}},
+		Namespace: claim.Namespace, Name: "user-of-" + claimName,
+		Spec: corev1.PodSpec{NodeName: "node-of-" + claimName, Volumes: []corev1.Volume{{VolumeSource: source}}},
 	})
 }
 

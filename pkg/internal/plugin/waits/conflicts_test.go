@@ -56,7 +56,7 @@ func TestConflicts(t *testing.T) {
 				Classes: locate.Classes{"rebinds": fixture.Class("rebinds").Annotation(wellknown.AnnRebind, "true").Obj()},
 				Nodes:   func() ([]*corev1.Node, error) { return nodes, tc.nodesErr },
 			}
-			pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default"}}
+			pod := &corev1.Pod{Namespace: "default"}
 			for name, m := range map[string]mount{"data": rebound, "logs": tc.logs} {
 				claim, pv := fixture.Claim(name).Bound(name).Obj(), fixture.PV(name).ProvisionedBy("d").Class(m.class).Obj()
 				claim.CreationTimestamp, pv.CreationTimestamp = metav1.Unix(m.claimAt, 0), metav1.Unix(m.volumeAt, 0)
@@ -64,9 +64,8 @@ func TestConflicts(t *testing.T) {
 					MatchExpressions: []corev1.NodeSelectorRequirement{{Key: m.key, Operator: corev1.NodeSelectorOpIn, Values: strings.Fields(m.values)}},
 				}}}}
 				claims[types.NamespacedName{Namespace: pod.Namespace, Name: name}], f.PVs[name] = claim, pv
-				pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{
-					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
-				}})
+				pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{
+					PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}})
 			}
 			if pv := f.PVs["logs"]; tc.repairedAt > 0 {
 				pv.Annotations[wellknown.AnnFirstCreated] = pv.CreationTimestamp.Format(time.RFC3339)

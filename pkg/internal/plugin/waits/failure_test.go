@@ -87,9 +87,9 @@ func TestAnUnschedulablePodIsStuckAfterFiveMinutes(t *testing.T) {
 	tried := time.Unix(1_800_000_000, 0)
 	w, _ := OfClaim(ClaimFacts{
 		Claim: fixture.Claim("c").Obj(), Class: fixture.Class("late").WaitForFirstConsumer().Obj(),
-		Users: Users{Pods: []*corev1.Pod{{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{
+		Pods: []*corev1.Pod{{Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{
 			Type: corev1.PodScheduled, Status: corev1.ConditionFalse, LastTransitionTime: metav1.NewTime(tried),
-		}}}}}},
+		}}}}},
 	})
 	if w.Stuck(tried.Add(299*time.Second)) || !w.Stuck(tried.Add(300*time.Second)) {
 		t.Errorf("%+v", w)

@@ -85,14 +85,12 @@ func claimNames(pod *corev1.Pod) []string {
 // trimPod returns a copy of the pod with only the fields that this package reads.
 func trimPod(pod *corev1.Pod) *corev1.Pod {
 	trimmed := &corev1.Pod{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:         pod.Namespace,
-			Name:              pod.Name,
-			UID:               pod.UID,
-			CreationTimestamp: pod.CreationTimestamp,
-			DeletionTimestamp: pod.DeletionTimestamp,
-			Finalizers:        pod.Finalizers,
-		},
+		Namespace:         pod.Namespace,
+		Name:              pod.Name,
+		UID:               pod.UID,
+		CreationTimestamp: pod.CreationTimestamp,
+		DeletionTimestamp: pod.DeletionTimestamp,
+		Finalizers:        pod.Finalizers,
 		Spec: corev1.PodSpec{
 			NodeName:      pod.Spec.NodeName,
 			SchedulerName: pod.Spec.SchedulerName,

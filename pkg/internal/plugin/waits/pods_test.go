@@ -26,7 +26,7 @@ func TestBypassesScheduler(t *testing.T) {
 		},
 		"the entry has no fields": {},
 	} {
-		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{ManagedFields: []metav1.ManagedFieldsEntry{tc.entry}}}
+		pod := &corev1.Pod{ManagedFields: []metav1.ManagedFieldsEntry{tc.entry}}
 		if got := BypassesScheduler(pod); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}

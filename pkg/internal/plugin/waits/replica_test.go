@@ -4,14 +4,13 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 func TestClaimTemplateOf(t *testing.T) {
 	t.Parallel()
 	templates := []corev1.PersistentVolumeClaim{
-		{ObjectMeta: metav1.ObjectMeta{Name: "data"}},
-		{ObjectMeta: metav1.ObjectMeta{Name: "data-log"}},
+		{Name: "data"},
+		{Name: "data-log"},
 	}
 	type origin struct {
 		template string

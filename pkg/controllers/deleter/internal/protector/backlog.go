@@ -7,7 +7,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/discovery"
 	"k8s.io/klog/v2"
@@ -146,7 +145,7 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 			"volumes", len(polled), "advice", guard.PolledAdvice)
 		if pod := p.pod; pod != nil {
 			p.events.Record(&corev1.Pod{
-				ObjectMeta: metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
+				Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
 			}, event)
 		}
 	}
