@@ -84,6 +84,9 @@ var values = map[string]string{
 	"GOGC":                    "120",
 	"GOMEMLIMIT":              "1GiB",
 
+	"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "51",
+	"HTTP2_PING_TIMEOUT_SECONDS":      "52",
+
 	"OTEL_EXPORTER_OTLP_HEADERS":            "for=all",
 	"OTEL_EXPORTER_OTLP_TRACES_HEADERS":     "for=traces",
 	"OTEL_EXPORTER_OTLP_CERTIFICATE":        "/simulated/all.crt",

@@ -14,9 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
+	utilnet "k8s.io/apimachinery/pkg/util/net"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
@@ -115,6 +118,30 @@ func TestKubeconfigReachesTheClients(t *testing.T) {
 		if got := b.operationsConfig().SharesElectionPriority; got != tc.paced {
 			t.Errorf("%s: the writes of operation Leases are paced: %t, want %t", name, got, tc.paced)
 		}
+	}
+}
+
+func TestPingsReachTheTransport(t *testing.T) {
+	t.Parallel()
+	var transport http.RoundTripper
+	config := &rest.Config{Host: "https://simulation.invalid"}
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
+		transport = next
+		return next
+	})
+	_, err := inMode("node").options(t).internal().Clients(config)
+	requireNoError(t, err)
+
+	for {
+		wrapper, isWrapper := transport.(utilnet.RoundTripperWrapper)
+		if !isWrapper {
+			break
+		}
+		transport = wrapper.WrappedRoundTripper()
+	}
+	want := &http.HTTP2Config{SendPingTimeout: 51 * time.Second, PingTimeout: 52 * time.Second}
+	if diff := cmp.Diff(want, transport.(*http.Transport).HTTP2); diff != "" {
+		t.Errorf("pings (-want +got):\n%s", diff)
 	}
 }
 

@@ -128,7 +128,7 @@ func TestEachHiddenConfigHasItsKnownFields(t *testing.T) {
 		reflect.TypeFor[operations.SweeperConfig](): "Leases Nodes Driver",
 		reflect.TypeFor[capacity.SweeperConfig]():   "Client Metadata DriverName Namespace Interval",
 		reflect.TypeFor[cluster.OwnerConfig]():      "Metadata Discovery Namespace Pod Level",
-		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection",
+		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection Pings",
 		reflect.TypeFor[process.HTTPConfig]():       "Address MetricsPath Pprof",
 		reflect.TypeFor[trace.Config]():             "Endpoint Ratio Headers CAFile Version Instance",
 	} {
@@ -226,6 +226,9 @@ func wantedWiring(s setup) wiring {
 		"otlpCertificate":  cmp.Or(s.get("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), s.get("OTEL_EXPORTER_OTLP_CERTIFICATE")),
 		"traceSampler":     s.get("OTEL_TRACES_SAMPLER"),
 		"traceSamplerArg":  s.get("OTEL_TRACES_SAMPLER_ARG"),
+
+		"Pings.ReadIdleTimeout": s.get("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
+		"Pings.PingTimeout":     s.get("HTTP2_PING_TIMEOUT_SECONDS"),
 	}
 	w["process"] = fields{
 		// They stop in the reverse order.

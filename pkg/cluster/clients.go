@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/transport"
 	"k8s.io/client-go/util/flowcontrol"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
@@ -38,6 +39,9 @@ type ClientConfig struct {
 	// Leases and PersistentVolumes in a burst exceed the HTTP/2 streams of one connection, and each
 	// further request dials a new connection.
 	OperationsConnection bool
+	// Pings detect a connection that has gone silent. They don't apply to a rest.Config that has its
+	// own Transport.
+	Pings Pings
 }
 
 // Clients has a client for each purpose, with its own rate limiter. They are safe for concurrent use.
@@ -119,7 +123,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 	}
 	batcher := readbatch.New()
 	serializer := newCodecs(batcher.Observe)
-	mainConn, err := newHTTPClient(cfg, settings.Version, batcher)
+	mainConn, err := newHTTPClient(cfg, settings, batcher)
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
@@ -127,7 +131,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 	mainConn = withServerClock(mainConn, clock)
 	operationsConn := mainConn
 	if settings.OperationsConnection {
-		if operationsConn, err = newHTTPClient(cfg, settings.Version, batcher); err != nil {
+		if operationsConn, err = newHTTPClient(cfg, settings, batcher); err != nil {
 			return nil, fmt.Errorf("HTTP client for operations: %w", err)
 		}
 		fallback := &connectionFallback{main: mainConn.Transport}
@@ -197,10 +201,15 @@ func (c *Clients) addJSONClients(cfg *rest.Config, limits Limits, yielding *http
 }
 
 // newHTTPClient returns an HTTP client with a connection of its own.
-func newHTTPClient(cfg *rest.Config, version string, batcher *readbatch.Batcher) (*http.Client, error) {
+func newHTTPClient(cfg *rest.Config, settings ClientConfig, batcher *readbatch.Batcher) (*http.Client, error) {
 	c := rest.CopyConfig(cfg)
 	_, platform, _ := strings.Cut(rest.DefaultKubernetesUserAgent(), " (") // Audit rules match this suffix.
-	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s", cmp.Or(version, "unknown"), platform)
+	c.UserAgent = fmt.Sprintf("csi-provisioner/%s (%s", cmp.Or(settings.Version, "unknown"), platform)
+	if c.Transport == nil {
+		// This wrapper must be the innermost, because another one can hide the transport. The transport
+		// isn't shared with other clients in this process, because it gets a dialer of its own below.
+		c.WrapTransport = transport.Wrappers(settings.Pings.configure, c.WrapTransport)
+	}
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {
 		// This is client-go's default dialer.

@@ -27,7 +27,8 @@
 //   - writelimit.go limits concurrent writes, and lowers that limit after a 429.
 //   - priority.go lets a late renewal of the leader lease go first, and claims go before events.
 //   - fallback.go diverts the requests for operation Leases if their own connection fails.
-//   - watchtransport.go lets a watch resume after its connection is closed.
+//   - pings.go closes a connection that has gone silent, and watchtransport.go lets a watch resume
+//     after its connection is closed.
 //   - decode.go has the codecs that read the responses, and grants.go the client for ReferenceGrants.
 //
 // # When a cache can be trusted

@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/client-go/util/homedir"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
@@ -30,6 +31,9 @@ type Environment struct {
 	// AccountPod is the pod to which the service account's token is bound.
 	AccountPod process.Pod
 
+	// Pings holds HTTP2_READ_IDLE_TIMEOUT_SECONDS and HTTP2_PING_TIMEOUT_SECONDS.
+	Pings cluster.Pings
+
 	// Only tracing uses these standard variables. The sidecar interprets them, and doesn't leave that
 	// to the OpenTelemetry SDK.
 	otlpHeaders     string // OTEL_EXPORTER_OTLP_TRACES_HEADERS, else OTEL_EXPORTER_OTLP_HEADERS
@@ -52,6 +56,11 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 		GOMEMLIMIT:   getenv("GOMEMLIMIT"),
 		Home:         getenv("HOME"),
 		InCluster:    getenv("KUBERNETES_SERVICE_HOST") != "",
+
+		Pings: cluster.Pings{
+			ReadIdleTimeout: getenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
+			PingTimeout:     getenv("HTTP2_PING_TIMEOUT_SECONDS"),
+		},
 
 		otlpHeaders:     cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS"), getenv("OTEL_EXPORTER_OTLP_HEADERS")),
 		otlpCertificate: cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), getenv("OTEL_EXPORTER_OTLP_CERTIFICATE")),

@@ -176,6 +176,7 @@ func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
 		Version:              o.Version,
 		Provisioning:         o.provisioningLimits(),
 		OperationsConnection: o.hasOperationsConnection(),
+		Pings:                o.Environment.Pings,
 	}
 	if o.Capacity.Enabled {
 		c.Capacity = o.capacityLimits()
