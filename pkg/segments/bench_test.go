@@ -101,3 +101,25 @@ func BenchmarkRequireAfterJoin(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkRequireWithMixedKeys measures the first claim after a change, if nodes have different sets of keys.
+func BenchmarkRequireWithMixedKeys(b *testing.B) {
+	for _, size := range sizes {
+		b.Run(fmt.Sprintf("nodes=%d", size), func(b *testing.B) {
+			x, nodes, csiNodes := fed(b, "region", "zone", "rack")
+			for i := range size {
+				name := fmt.Sprintf("node-%05d", i)
+				nodes.apply(node(name, fmt.Sprintf("region=r,zone=z%d,rack=k%d", i%3, i%30)))
+				csiNodes.apply(csiNode(name, []string{"zone", "zone rack", "region zone", "region zone rack"}[i%4]))
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				nodes.apply(node("node-00001", "region=r,zone=z9,rack=k1"))
+				nodes.apply(node("node-00001", "region=r,zone=z1,rack=k1"))
+				if _, err := x.Require(b.Context(), topology.Request{ClaimName: "data-web-17", Immediate: true}); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

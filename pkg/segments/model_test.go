@@ -104,22 +104,27 @@ func compareWithTwin(t *testing.T, x *Index, twin map[string]*topology.Member, n
 // naiveFacts collects the terms in a walk over all nodes.
 func naiveFacts(r topology.Request, twin map[string]*topology.Member) topology.Facts {
 	var f topology.Facts
+	var keySets [][]string
 	if r.SelectedNode != "" {
 		f.Keys = twin[r.SelectedNode].Keys
 		f.Node, _ = twin[r.SelectedNode].Segment()
+		keySets = append(keySets, f.Keys)
+	} else {
+		for _, m := range twin {
+			keySets = append(keySets, m.Keys)
+		}
 	}
+
 	var terms []topology.Segment
-	for _, m := range twin {
-		keys := m.Keys
-		if r.SelectedNode != "" {
-			keys = f.Keys
-		}
-		registered := len(keys) > 0
-		for _, key := range keys {
-			registered = registered && slices.Contains(m.Keys, key)
-		}
-		if s, ok := m.Labels.Project(keys); ok && registered {
-			terms = append(terms, s)
+	for _, keys := range keySets {
+		for _, m := range twin {
+			registered := len(keys) > 0
+			for _, key := range keys {
+				registered = registered && slices.Contains(m.Keys, key)
+			}
+			if s, ok := m.Labels.Project(keys); ok && registered {
+				terms = append(terms, s)
+			}
 		}
 	}
 	f.Terms = topology.NewTerms(terms)

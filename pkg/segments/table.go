@@ -179,16 +179,35 @@ func (t *table) registeredKeys() []string {
 	return topology.KeySet(keys)
 }
 
-// allTerms returns the segments of all nodes as terms.
+// allTerms returns the terms for a claim without a selected node. They are those of termsOf for each
+// set of keys that the driver registered, so a node with more keys than another has several terms.
 func (t *table) allTerms() *topology.Terms {
-	list := &t.all
 	if len(t.sets) == 1 {
 		// With only one set of keys, termsOf has the same result, so the two share one cached list.
 		for _, set := range t.sets {
-			list = &set.terms
+			return t.refreshTerms(&set.terms, func() map[topology.Segment]int { return t.segments })
 		}
 	}
-	return t.refreshTerms(list, func() map[topology.Segment]int { return t.segments })
+	return t.refreshTerms(&t.all, t.projectOntoEachSet)
+}
+
+// projectOntoEachSet combines the results of project for all registered sets of keys.
+func (t *table) projectOntoEachSet() map[topology.Segment]int {
+	// Many nodes are alike, and each projection allocates, so they are grouped first.
+	groups := map[record]int{}
+	for _, node := range t.nodes {
+		groups[node]++
+	}
+
+	found := map[topology.Segment]int{}
+	for _, set := range t.sets {
+		for node, count := range groups {
+			if term, ok := node.term(set.keys); ok {
+				found[term] += count
+			}
+		}
+	}
+	return found
 }
 
 // termsOf returns the terms of the nodes where the driver registered all these keys. Each term has
@@ -227,10 +246,10 @@ func (t *table) filteredTerms(keys []string, allowed []corev1.TopologySelectorTe
 func (t *table) project(keys []string, selected func(labels topology.Segment) bool) map[topology.Segment]int {
 	found := map[topology.Segment]int{}
 	for _, node := range t.nodes {
-		if node.set == nil || !containsAll(node.set.keys, keys) || !selected(node.labels) {
+		if !selected(node.labels) {
 			continue
 		}
-		if term, ok := node.labels.Project(keys); ok {
+		if term, ok := node.term(keys); ok {
 			found[term]++
 		}
 	}
@@ -269,6 +288,15 @@ func (t *table) refreshTerms(list *termList, countNodes func() map[topology.Segm
 	}
 	list.version = t.version
 	return list.terms
+}
+
+// term returns the node's labels for these keys. It returns false unless the driver registered all the
+// keys on the node, and the node has all those labels.
+func (n record) term(keys []string) (topology.Segment, bool) {
+	if n.set == nil || !containsAll(n.set.keys, keys) {
+		return topology.Segment{}, false
+	}
+	return n.labels.Project(keys)
 }
 
 func (n record) member() topology.Member {

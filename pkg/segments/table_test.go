@@ -41,19 +41,26 @@ func TestAggregateWithoutSelectedNode(t *testing.T) {
 		want string
 	}{
 		"two key sets": {[]cell{{"a", "region=r1", "region"}, {"b", "region=r2,zone=z1", "region zone"}},
-			"{region=r1} {region=r2,zone=z1}"},
+			"{region=r1} {region=r2} {region=r2,zone=z1}"},
+		"a zone whose nodes all have more keys": {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2,rack=k1", "zone rack"}},
+			"{zone=z1} {zone=z2} {rack=k1,zone=z2}"},
+		"keys that no node has on their own": {[]cell{{"a", "region=r1,zone=z1", "region zone"}, {"b", "zone=z2,rack=k1", "zone rack"}},
+			"{rack=k1,zone=z2} {region=r1,zone=z1}"},
+		"a label for a key that isn't registered": {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2,rack=k1", "rack"}},
+			"{rack=k1} {zone=z1}"},
 		"a term that another implies": {[]cell{{"a", "region=r1", "region"}, {"b", "region=r1,zone=z1", "region zone"}},
 			"{region=r1} {region=r1,zone=z1}"},
 		"more labels than keys": {[]cell{{"a", "region=r1,zone=z1,rack=k1", "region"}, {"b", "region=r1,zone=z1", "zone region"}},
 			"{region=r1} {region=r1,zone=z1}"},
-		"not registered":                 {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2", "-"}}, "{zone=z1}"},
-		"registered without keys":        {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2", ""}}, "{zone=z1}"},
-		"no label on one node":           {[]cell{{"a", "", "zone"}, {"b", "zone=z2", "zone"}}, "{zone=z2}"},
-		"some of the labels on one node": {[]cell{{"a", "region=r1", "region zone"}, {"b", "region=r2", "region"}}, "{region=r2}"},
-		"no label on any node":           {[]cell{{"a", "", "zone"}}, "error: keys [zone] are not found"},
-		"no label, several key sets":     {[]cell{{"a", "", "zone"}, {"b", "zone=z1", "rack zone"}}, "error: keys [rack zone] are not found"},
-		"no node has keys":               {[]cell{{"a", "zone=z1", ""}, {"b", "zone=z2", "-"}}, "error: no available topology"},
-		"no node":                        {nil, "error: no available topology"},
+		"not registered":                           {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2", "-"}}, "{zone=z1}"},
+		"registered without keys":                  {[]cell{{"a", "zone=z1", "zone"}, {"b", "zone=z2", ""}}, "{zone=z1}"},
+		"no label on one node":                     {[]cell{{"a", "", "zone"}, {"b", "zone=z2", "zone"}}, "{zone=z2}"},
+		"some of the labels on one node":           {[]cell{{"a", "region=r1", "region zone"}, {"b", "region=r2", "region"}}, "{region=r1} {region=r2}"},
+		"no label on any node":                     {[]cell{{"a", "", "zone"}}, "error: keys [zone] are not found"},
+		"labels only for the keys of another node": {[]cell{{"a", "", "zone"}, {"b", "zone=z1", "rack zone"}}, "{zone=z1}"},
+		"no label, several key sets":               {[]cell{{"a", "", "zone"}, {"b", "rack=k1", "rack zone"}}, "error: keys [rack zone] are not found"},
+		"no node has keys":                         {[]cell{{"a", "zone=z1", ""}, {"b", "zone=z2", "-"}}, "error: no available topology"},
+		"no node":                                  {nil, "error: no available topology"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -131,9 +138,9 @@ func TestAggregateFollowsKeySets(t *testing.T) {
 	}
 	check("at first", "{rack=k1,zone=z1} {rack=k2,zone=z2}", "{rack=k1,zone=z1} {rack=k2,zone=z2}")
 	csiNodes.apply(csiNode("n", "zone"))
-	check("n has fewer keys", "{zone=z1} {rack=k2,zone=z2}", "{zone=z1} {zone=z2}")
+	check("n has fewer keys", "{zone=z1} {zone=z2} {rack=k2,zone=z2}", "{zone=z1} {zone=z2}")
 	csiNodes.apply(csiNode("c", "zone"))
-	check("c registers", "{zone=z1} {zone=z3} {rack=k2,zone=z2}", "{zone=z1} {zone=z2} {zone=z3}")
+	check("c registers", "{zone=z1} {zone=z2} {zone=z3} {rack=k2,zone=z2}", "{zone=z1} {zone=z2} {zone=z3}")
 	csiNodes.apply(csiNode("b", "-"))
 	check("the last node with rack goes", "{zone=z1} {zone=z3}", "{zone=z1} {zone=z3}")
 	csiNodes.remove(csiNode("c", ""))

@@ -83,8 +83,9 @@ type Facts struct {
 	// Keys are the topology keys that the driver registered on the selected node or, if none is
 	// selected, on any node. Require uses them for error messages.
 	Keys []string
-	// Terms are the segments of all nodes. If a node is selected, they cover only the nodes that have
-	// all of Keys, and have no other keys. They are used only if Request.NeedsTerms returns true.
+	// Terms are the segments of the cluster. If a node is selected, they cover only the nodes that have
+	// all of Keys, and have no other keys. Otherwise, they are such terms for each set of keys that
+	// the driver registered on some node. They are used only if Request.NeedsTerms returns true.
 	Terms *Terms
 	// Expansions, if not nil, caches the terms of allowedTopologies.
 	Expansions *Expansions
