@@ -179,10 +179,11 @@ func (b *builder) capacity(ctx context.Context, topology *segments.Index) (contr
 	}
 
 	objects, err := capacity.NewObjects(capacity.ObjectsConfig{ //nolint:contextcheck // Indexers take no context.
-		Client:     b.clients.Capacity,
-		DriverName: b.settings.Driver,
-		Namespace:  env.Namespace,
-		ManagedBy:  capacity.ManagedBy(b.options.NodeName()),
+		Client:           b.clients.Capacity,
+		DriverName:       b.settings.Driver,
+		Namespace:        env.Namespace,
+		ManagedBy:        capacity.ManagedBy(b.options.NodeName()),
+		NoStreamingLists: b.clients.NoStreamingLists,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("storage capacity: %w", err)

@@ -49,7 +49,7 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 
 	// With immediate binding, no scheduler selects a node, so the nodes compete for each PVC. Knowing
 	// which other nodes run the driver lets them take turns instead of all trying at once.
-	peers, err := cluster.NewDriverNodes(b.clients.Core, b.settings.Driver) //nolint:contextcheck // Nothing runs yet.
+	peers, err := cluster.NewDriverNodes(b.clients, b.settings.Driver) //nolint:contextcheck // Nothing runs yet.
 	if err != nil {
 		return nil, err
 	}

@@ -218,6 +218,34 @@ func TestBackgroundWorkUsesItsOwnClients(t *testing.T) {
 	}
 }
 
+func TestStreamingListsCanBeTurnedOff(t *testing.T) {
+	// A central sidecar starts with a plain list of the resources that grow with the number of volumes.
+	for mode, byDefault := range map[string][]string{
+		"central with capacity": {"csinodes", "csistoragecapacities", "nodes", "referencegrants", "storageclasses"},
+		"node with capacity": {
+			"csinodes", "csistoragecapacities", "persistentvolumeclaims", "persistentvolumes", "referencegrants", "storageclasses",
+			"volumeattachments",
+		},
+	} {
+		for value, want := range map[string][]string{"false": {}, "0": {}, "": byDefault, "true": byDefault, "invalid": byDefault} {
+			synctest.Test(t, func(t *testing.T) {
+				m := newSimulation(t, inMode(mode).with("KUBE_FEATURE_WatchListClient", value))
+				// A node watches CSINodes only once it has to compete for a PVC.
+				driver := m.setup.driverName()
+				m.add(fixture.Class("immediate").Provisioner(driver).Obj(), fixture.Claim("data").UID("data").Class("immediate").For(driver).Obj())
+				m.run()
+				synctest.Sleep(time.Second)
+
+				m.mu.Lock()
+				defer m.mu.Unlock()
+				if diff := cmp.Diff(want, sets.List(sets.New(m.streamed...))); diff != "" {
+					t.Errorf("streaming lists of %s, with the value %q (-want +got):\n%s", mode, value, diff)
+				}
+			})
+		}
+	}
+}
+
 func TestNodeCleanupContendsAgainAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newSimulation(t, inMode("node"))

@@ -86,6 +86,7 @@ var values = map[string]string{
 
 	"HTTP2_READ_IDLE_TIMEOUT_SECONDS": "51",
 	"HTTP2_PING_TIMEOUT_SECONDS":      "52",
+	"KUBE_FEATURE_WatchListClient":    "false",
 
 	"OTEL_EXPORTER_OTLP_HEADERS":            "for=all",
 	"OTEL_EXPORTER_OTLP_TRACES_HEADERS":     "for=traces",
@@ -111,6 +112,7 @@ var omissible = []string{
 	"POD_NAMESPACE",
 	accountNamespace,
 	"KUBERNETES_SERVICE_HOST",
+	"KUBE_FEATURE_WatchListClient",
 	"OTEL_EXPORTER_OTLP_TRACES_HEADERS",
 	"OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
 }

@@ -60,7 +60,9 @@ type simulation struct {
 	mu        sync.Mutex
 	userAgent string
 	requests  []string
-	erased    []string
+	// streamed has the resource of each streaming list.
+	streamed []string
+	erased   []string
 }
 
 // wiredSidecar has all parts of a running sidecar.
@@ -177,6 +179,9 @@ func (m *simulation) RoundTrip(raw *http.Request) (*http.Response, error) {
 	defer m.mu.Unlock()
 	m.userAgent, _, _ = strings.Cut(raw.UserAgent(), " ")
 	m.requests = append(m.requests, request.Verb+" "+request.Resource.Resource)
+	if request.IsStreamingList() {
+		m.streamed = append(m.streamed, request.Resource.Resource)
+	}
 	return m.api.Serve(raw.Context(), request, fakeapi.UpToDate{}), nil
 }
 

@@ -128,7 +128,7 @@ func TestEachHiddenConfigHasItsKnownFields(t *testing.T) {
 		reflect.TypeFor[operations.SweeperConfig](): "Leases Nodes Driver",
 		reflect.TypeFor[capacity.SweeperConfig]():   "Client Metadata DriverName Namespace Interval",
 		reflect.TypeFor[cluster.OwnerConfig]():      "Metadata Discovery Namespace Pod Level",
-		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection Pings",
+		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection Pings NoStreamingLists",
 		reflect.TypeFor[process.HTTPConfig]():       "Address MetricsPath Pprof",
 		reflect.TypeFor[trace.Config]():             "Endpoint Ratio Headers CAFile Version Instance",
 	} {
@@ -199,6 +199,7 @@ func wantedWiring(s setup) wiring {
 		leaseNamespace = cmp.Or(s.get("--leader-election-namespace"), podNamespace, "default")
 		retryStart     = s.get("--retry-interval-start")
 		retryMax       = s.get("--retry-interval-max")
+		noStreaming    = when(s.has("KUBE_FEATURE_WatchListClient"), yes)
 		spread         = when(onNode, "10s")
 		grants         = when(hasGrants, "cluster.Informers.Grants")
 		awayLimit      = when(elected, s.get("--leader-election-lease-duration"))
@@ -229,6 +230,7 @@ func wantedWiring(s setup) wiring {
 
 		"Pings.ReadIdleTimeout": s.get("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
 		"Pings.PingTimeout":     s.get("HTTP2_PING_TIMEOUT_SECONDS"),
+		"NoStreamingLists":      noStreaming,
 	}
 	w["process"] = fields{
 		// They stop in the reverse order.
@@ -439,9 +441,10 @@ func wantedWiring(s setup) wiring {
 	}
 	if indexesAll {
 		w["topology of all nodes"] = fields{
-			"Driver":   driver,
-			"Client":   "Core client",
-			"Metadata": "Metadata client",
+			"Driver":           driver,
+			"Client":           "Core client",
+			"Metadata":         "Metadata client",
+			"NoStreamingLists": noStreaming,
 		}
 	}
 	if onNode && (topology || publishes) {
@@ -473,10 +476,11 @@ func wantedWiring(s setup) wiring {
 			"Recorder":                 ownEvents,
 		}
 		w["capacity objects"] = fields{
-			"Client":     "Capacity client",
-			"DriverName": driver,
-			"ManagedBy":  "external-provisioner" + when(onNode, "-"+node),
-			"Namespace":  s.get("NAMESPACE"),
+			"Client":           "Capacity client",
+			"DriverName":       driver,
+			"ManagedBy":        "external-provisioner" + when(onNode, "-"+node),
+			"Namespace":        s.get("NAMESPACE"),
+			"NoStreamingLists": noStreaming,
 		}
 	}
 

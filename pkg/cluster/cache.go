@@ -34,8 +34,10 @@ type CacheConfig struct {
 	List func(context.Context, metav1.ListOptions) (runtime.Object, error)
 	// Watch starts a watch of the resource. It is required.
 	Watch func(context.Context, metav1.ListOptions) (watch.Interface, error)
-	// Client is the client behind List and Watch; see cache.ToListWatcherWithWatchListSemantics.
+	// Client is the client behind List and Watch; see ReflectorSource.
 	Client any
+	// NoStreamingLists makes the cache send only plain lists; see Clients.NoStreamingLists.
+	NoStreamingLists bool
 	// Trim removes unused fields from an object before it is stored. It may change the object, and
 	// must accept its own result as input. By default, only managedFields are removed.
 	Trim cache.TransformFunc
@@ -134,7 +136,7 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 
 	lw := &cache.ListWatch{ListWithContextFunc: c.listAll, WatchFuncWithContext: c.startWatch}
 	c.SharedIndexInformer = cache.NewSharedIndexInformerWithOptions(
-		cache.ToListWatcherWithWatchListSemantics(lw, cfg.Client), cfg.Example,
+		ReflectorSource(lw, cfg.Client, cfg.NoStreamingLists), cfg.Example,
 		cache.SharedIndexInformerOptions{
 			ResyncPeriod:      cfg.Resync,
 			Indexers:          c.guardIndexers(cfg.Indexers),
@@ -147,17 +149,17 @@ func NewCache(cfg CacheConfig) (*Cache, error) {
 	return c, nil
 }
 
-// newTypedCache is NewCache with List and Watch of a typed client of client-go.
-func newTypedCache[L runtime.Object](client interface {
+// from returns cfg with the List and Watch of a typed client of client-go.
+func (cfg CacheConfig) from[L runtime.Object](client interface {
 	List(ctx context.Context, options metav1.ListOptions) (L, error)
 	Watch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error)
-}, cfg CacheConfig,
-) (*Cache, error) {
+},
+) CacheConfig {
 	cfg.List = func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 		return client.List(ctx, options)
 	}
 	cfg.Watch = client.Watch
-	return NewCache(cfg)
+	return cfg
 }
 
 // RunWithContext watches until ctx ends, and returns soon after, even if client-go's reflector is

@@ -42,6 +42,8 @@ type ClientConfig struct {
 	// Pings detect a connection that has gone silent. They don't apply to a rest.Config that has its
 	// own Transport.
 	Pings Pings
+	// NoStreamingLists is copied to Clients.NoStreamingLists.
+	NoStreamingLists bool
 }
 
 // Clients has a client for each purpose, with its own rate limiter. They are safe for concurrent use.
@@ -83,6 +85,9 @@ type Clients struct {
 	// creates or updates any Lease, API Priority and Fairness uses the priority level of the control
 	// plane's leader elections, where requests are queued instead of refused.
 	SharesElectionPriority bool
+	// NoStreamingLists means that caches must not send streaming lists through these clients, for
+	// example because a proxy never ends them (KUBE_FEATURE_WatchListClient=false).
+	NoStreamingLists bool
 }
 
 // backgroundLimits are fixed, so no flag changes them.
@@ -150,7 +155,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 		return intercept(client, claimWrites.send)
 	}
 	unlimited := Limits{QPS: -1}
-	c := &Clients{SharesElectionPriority: isSystemAccount(cfg)}
+	c := &Clients{SharesElectionPriority: isSystemAccount(cfg), NoStreamingLists: settings.NoStreamingLists}
 	for _, client := range []struct {
 		name   string
 		into   *kubernetes.Interface

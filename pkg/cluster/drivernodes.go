@@ -7,7 +7,6 @@ import (
 	"time"
 
 	storagev1 "k8s.io/api/storage/v1"
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 )
 
@@ -32,23 +31,22 @@ const (
 )
 
 // NewDriverNodes returns the DriverNodes of a driver. The caller must also call Run.
-func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, error) {
+func NewDriverNodes(clients *Clients, driver string) (*DriverNodes, error) {
 	hasDriver := func(node *storagev1.CSINode) bool {
 		return slices.ContainsFunc(node.Spec.Drivers, func(d storagev1.CSINodeDriver) bool { return d.Name == driver })
 	}
-	c, err := newTypedCache(client.StorageV1().CSINodes(), CacheConfig{
-		Name:           "csinodes.storage.k8s.io",
-		Example:        &storagev1.CSINode{},
-		Client:         client,
-		FromWatchCache: true,
+	c, err := NewCache(CacheConfig{
+		Name:             "csinodes.storage.k8s.io",
+		Example:          &storagev1.CSINode{},
+		Client:           clients.Core,
+		NoStreamingLists: clients.NoStreamingLists,
+		FromWatchCache:   true,
 		Trim: func(obj any) (any, error) {
 			node, ok := obj.(*storagev1.CSINode)
 			if !ok {
 				return obj, nil
 			}
-			kept := &storagev1.CSINode{
-				Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion,
-			}
+			kept := &storagev1.CSINode{Name: node.Name, UID: node.UID, ResourceVersion: node.ResourceVersion}
 			if hasDriver(node) {
 				kept.Spec.Drivers = []storagev1.CSINodeDriver{{Name: driver}}
 			}
@@ -60,7 +58,7 @@ func NewDriverNodes(client kubernetes.Interface, driver string) (*DriverNodes, e
 			}
 			return nil, nil
 		}},
-	})
+	}.from(clients.Core.StorageV1().CSINodes()))
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func inPeers(t *testing.T, react clienttesting.ReactionFunc, test func(*testing.
 		if react != nil {
 			client.PrependReactor("list", "csinodes", react)
 		}
-		nodes, err := NewDriverNodes(client, testDriver)
+		nodes, err := NewDriverNodes(&Clients{Core: client}, testDriver)
 		if err != nil {
 			t.Fatal(err)
 		}

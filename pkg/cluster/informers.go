@@ -48,6 +48,8 @@ type InformersConfig struct {
 	NoStandby bool
 	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
+	// NoStreamingLists sets CacheConfig.NoStreamingLists for all caches.
+	NoStreamingLists bool
 	// Grants, if set, watches ReferenceGrants for the feature gate CrossNamespaceVolumeDataSource.
 	Grants GrantsClient
 	// Resync is the resync period of claims and PersistentVolumes. It defaults to 15 minutes.
@@ -94,40 +96,41 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	core := cfg.Client.CoreV1()
 	storage := cfg.Client.StorageV1()
 	var errs []error
-	// collect gathers the errors of the constructors, and applies FromWatchCache to each cache.
-	collect := func(c *Cache, err error) *Cache {
-		if errs = append(errs, err); err == nil {
-			c.fromWatchCache = cfg.FromWatchCache
-		}
-		return c
+	// newCache applies the settings that all caches share, and gathers the errors.
+	newCache := func(c CacheConfig) *Cache {
+		c.FromWatchCache = cfg.FromWatchCache
+		c.NoStreamingLists = cfg.NoStreamingLists
+		created, err := NewCache(c)
+		errs = append(errs, err)
+		return created
 	}
 	i := &Informers{
 		pvsByHandle: byHandle,
 		noStandby:   cfg.NoStandby,
 		ahead:       make(chan error, 1),
-		claims: collect(newTypedCache(core.PersistentVolumeClaims(metav1.NamespaceAll), CacheConfig{
+		claims: newCache(CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, waitingClaimsBySource, claimsByVolumeName),
-		})),
-		pvs: collect(newTypedCache(core.PersistentVolumes(), CacheConfig{
+		}.from(core.PersistentVolumeClaims(metav1.NamespaceAll))),
+		pvs: newCache(CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim: trim.pv, Indexers: indexers(byHandle, pvsByPath, releasedPVsByPath),
-		})),
-		classes: collect(newTypedCache(storage.StorageClasses(), CacheConfig{
+		}.from(core.PersistentVolumes())),
+		classes: newCache(CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,
-		})),
+		}.from(storage.StorageClasses())),
 	}
 	if cfg.Attachments || cfg.OptionalAttachments {
-		i.attachments = collect(newTypedCache(storage.VolumeAttachments(), CacheConfig{
+		i.attachments = newCache(CacheConfig{
 			Name: "volumeattachments.storage.k8s.io", Example: &storagev1.VolumeAttachment{}, Client: cfg.Client,
 			Trim: trimAttachment, Indexers: indexers(attachmentsByVolume),
-		}))
+		}.from(storage.VolumeAttachments()))
 	}
 	if cfg.Grants != nil {
-		i.grants = collect(newTypedCache(cfg.Grants, CacheConfig{
+		i.grants = newCache(CacheConfig{
 			Name: "referencegrants.gateway.networking.k8s.io", Example: &gatewayv1beta1.ReferenceGrant{},
 			Client: cfg.Grants, Indexers: indexers(grantsByNamespace),
-		}))
+		}.from(cfg.Grants))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err

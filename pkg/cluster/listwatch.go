@@ -22,6 +22,20 @@ import (
 // anyVersion is the resource version that accepts whatever the API server's watch cache has.
 const anyVersion = "0"
 
+// ReflectorSource returns lw as the source of a reflector. The reflector tries streaming lists unless
+// noStreamingLists is true, or the client behind lw says that it has none, as client-go's fakes do.
+func ReflectorSource(lw *cache.ListWatch, client any, noStreamingLists bool) cache.ListerWatcher {
+	if noStreamingLists {
+		client = withoutStreamingLists{}
+	}
+	return cache.ToListWatcherWithWatchListSemantics(lw, client)
+}
+
+type withoutStreamingLists struct{}
+
+// IsWatchListSemanticsUnSupported is the method for which client-go's reflector looks.
+func (withoutStreamingLists) IsWatchListSemanticsUnSupported() bool { return true }
+
 // listAll is the function that client-go's reflector calls to fill the cache without a streaming list.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 	if list := c.firstList; list != nil { // tryPlainList has already read the list.

@@ -90,13 +90,13 @@ func (s *oldServer) change(pass time.Duration, change func()) {
 func (s *oldServer) informers(t *testing.T, optional bool) *Informers {
 	t.Helper()
 	trim := newTrimmer(testDriver, "")
-	c, err := newTypedCache(s, CacheConfig{
+	c, err := NewCache(CacheConfig{
 		Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s, FromWatchCache: s.cached != 0 && !s.firstOnly,
 		Trim: func(obj any) (any, error) {
 			s.trimmed.Add(1)
 			return trim.pv(obj)
 		},
-	})
+	}.from(s))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ func TestForbiddenOptionalCacheRarelyAsks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &oldServer{version: 10, err: apierrors.NewForbidden(PVResource(), "", errors.New("no rule"))}
-		c, err := newTypedCache(s, CacheConfig{Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s})
+		c, err := NewCache(CacheConfig{Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: s}.from(s))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,6 +27,8 @@ type Config struct {
 	Client kubernetes.Interface
 	// Metadata gets, lists and watches Nodes.
 	Metadata metadata.Interface
+	// NoStreamingLists makes the index send only plain lists; see cluster.Clients.NoStreamingLists.
+	NoStreamingLists bool
 }
 
 // Index holds the topology segments of a driver's nodes. A node's segment consists of its labels

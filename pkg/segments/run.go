@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
@@ -132,7 +133,7 @@ type reader[L runtime.Object] interface {
 // waits out an outage of the API server. clientset is the clientset that client comes from.
 func listerWatcher[L runtime.Object](x *Index, resource string, client reader[L], clientset any) cache.ListerWatcher {
 	record := func(err error) { x.recordError(resource, err) }
-	return cache.ToListWatcherWithWatchListSemantics(&cache.ListWatch{
+	return cluster.ReflectorSource(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
 			list, err := client.List(ctx, options)
 			record(err)
@@ -154,7 +155,7 @@ func listerWatcher[L runtime.Object](x *Index, resource string, client reader[L]
 			outage.Await(ctx, err, client.List, record)
 			return w, err
 		},
-	}, clientset)
+	}, clientset, x.cfg.NoStreamingLists)
 }
 
 // recordError stores the error of the last request for a resource, which may be nil.

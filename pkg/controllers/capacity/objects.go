@@ -28,6 +28,8 @@ type ObjectsConfig struct {
 	ManagedBy string
 	// Namespace is where the objects are.
 	Namespace string
+	// NoStreamingLists makes the cache send only plain lists; see cluster.Clients.NoStreamingLists.
+	NoStreamingLists bool
 }
 
 // Objects holds a cache of the CSIStorageCapacity objects of one driver and instance, and the
@@ -46,9 +48,10 @@ func NewObjects(cfg ObjectsConfig) (*Objects, error) {
 	selector := labels.Set{wellknown.LabelDriverName: cfg.DriverName, wellknown.LabelManagedBy: cfg.ManagedBy}.String()
 	client := cfg.Client.StorageV1().CSIStorageCapacities(cfg.Namespace)
 	objectCache, err := cluster.NewCache(cluster.CacheConfig{
-		Name:    ResourceName,
-		Client:  cfg.Client,
-		Example: &storagev1.CSIStorageCapacity{},
+		Name:             ResourceName,
+		Client:           cfg.Client,
+		Example:          &storagev1.CSIStorageCapacity{},
+		NoStreamingLists: cfg.NoStreamingLists,
 		// A node's instance lists from the API server's watch cache. For a consistent list, etcd would
 		// have to send the objects of all nodes.
 		FromWatchCache: cfg.ManagedBy != ManagedBy(""),

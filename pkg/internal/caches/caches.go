@@ -96,7 +96,12 @@ func newCaches(
 	case o.Node.Enabled:
 		index = segments.NewFixed(o.NodeName(), identity.Node.GetAccessibleTopology()).ReadLabelsWith(clients.Metadata)
 	case settings.Capabilities.Topology, o.Capacity.Enabled:
-		index, err = segments.New(segments.Config{Driver: identity.Name, Client: clients.Core, Metadata: clients.Metadata})
+		index, err = segments.New(segments.Config{
+			Driver:           identity.Name,
+			Client:           clients.Core,
+			Metadata:         clients.Metadata,
+			NoStreamingLists: clients.NoStreamingLists,
+		})
 		if err != nil {
 			return nil, err
 		}
@@ -147,6 +152,7 @@ func informersConfig(
 		OptionalAttachments: !o.Node.Enabled, // Watching them on every node is too expensive.
 		NoStandby:           !o.Election.Enabled,
 		FromWatchCache:      o.Node.Enabled,
+		NoStreamingLists:    clients.NoStreamingLists,
 		LastApplied:         settings.CreateMetadata.Annotations.Has(wellknown.AnnLastApplied),
 	}
 	if translator != nil {

@@ -30,13 +30,14 @@ func TestEachInputReachesTheInformers(t *testing.T) {
 
 	// Resync keeps its default, and the next test covers Handle.
 	covered := sets.New("Resync", "Handle")
-	inputs := []string{"node", "elected", "attaches", "grants", "last applied"}
+	inputs := []string{"node", "elected", "attaches", "grants", "last applied", "no streaming"}
 	for combination := range 1 << len(inputs) {
 		on := map[string]bool{}
 		for i, name := range inputs {
 			on[name] = combination&(1<<i) != 0
 		}
 
+		clients.NoStreamingLists = on["no streaming"]
 		o := &options.Options{}
 		o.Node.Enabled = on["node"]
 		o.Election.Enabled = on["elected"]
@@ -55,6 +56,7 @@ func TestEachInputReachesTheInformers(t *testing.T) {
 			OptionalAttachments: !on["node"],
 			NoStandby:           !on["elected"],
 			FromWatchCache:      on["node"],
+			NoStreamingLists:    on["no streaming"],
 		}
 		if on["grants"] {
 			want.Grants = clients.Grants

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"runtime"
+	"strconv"
 
 	"k8s.io/client-go/util/homedir"
 
@@ -33,6 +34,9 @@ type Environment struct {
 
 	// Pings holds HTTP2_READ_IDLE_TIMEOUT_SECONDS and HTTP2_PING_TIMEOUT_SECONDS.
 	Pings cluster.Pings
+	// NoStreamingLists means that KUBE_FEATURE_WatchListClient is false. client-go has locked that
+	// feature gate, but some proxies still need it turned off.
+	NoStreamingLists bool
 
 	// Only tracing uses these standard variables. The sidecar interprets them, and doesn't leave that
 	// to the OpenTelemetry SDK.
@@ -61,6 +65,7 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 			ReadIdleTimeout: getenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
 			PingTimeout:     getenv("HTTP2_PING_TIMEOUT_SECONDS"),
 		},
+		NoStreamingLists: isFalse(getenv("KUBE_FEATURE_WatchListClient")),
 
 		otlpHeaders:     cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS"), getenv("OTEL_EXPORTER_OTLP_HEADERS")),
 		otlpCertificate: cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), getenv("OTEL_EXPORTER_OTLP_CERTIFICATE")),
@@ -75,4 +80,10 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 	env.Hostname, _ = os.Hostname() // After an error, the hostname stays empty.
 	env.AccountNamespace, env.AccountPod = process.ReadServiceAccount(accountDir)
 	return env
+}
+
+// isFalse reads the value of a feature gate's variable as client-go does, which ignores an invalid one.
+func isFalse(text string) bool {
+	enabled, err := strconv.ParseBool(text)
+	return err == nil && !enabled
 }

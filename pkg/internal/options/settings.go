@@ -177,6 +177,7 @@ func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
 		Provisioning:         o.provisioningLimits(),
 		OperationsConnection: o.hasOperationsConnection(),
 		Pings:                o.Environment.Pings,
+		NoStreamingLists:     o.Environment.NoStreamingLists,
 	}
 	if o.Capacity.Enabled {
 		c.Capacity = o.capacityLimits()
