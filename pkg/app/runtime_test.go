@@ -57,8 +57,7 @@ func TestRuntimeSettlesASecondAfterTheCachesHaveSynced(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			before := forcedCollections()
 			wantAfter := func(wait time.Duration, wantProcs int, wantCollections uint32) {
-				time.Sleep(wait)
-				synctest.Wait()
+				synctest.Sleep(wait)
 				if got, collections := runtime.GOMAXPROCS(0), forcedCollections()-before; got != wantProcs || collections != wantCollections {
 					t.Errorf("%+v: %d processors and %d collections, want %d and %d", tc, got, collections, wantProcs, wantCollections)
 				}
@@ -84,8 +83,7 @@ func TestMemoryIsNotFreedWhileTheProcessIsBusy(t *testing.T) {
 		runtime.KeepAlive(make([]byte, busyBytes))
 
 		for want := range uint32(2) {
-			time.Sleep(settleDelay)
-			synctest.Wait()
+			synctest.Sleep(settleDelay)
 			if got := forcedCollections() - before; got != want {
 				t.Errorf("%d forced collections after %d calm intervals", got, want)
 			}

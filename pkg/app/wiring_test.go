@@ -42,8 +42,7 @@ func TestEachPartGetsItsInputs(t *testing.T) {
 				sidecar := m.run()
 				time.Sleep(time.Second)
 				m.add(fixture.PV("foreign").Obj()) // A cache catches up with its next change.
-				time.Sleep(time.Second)
-				synctest.Wait()
+				synctest.Sleep(time.Second)
 				checkWiring(t, wantedWiring(s), receivedWiring(t, sidecar))
 			})
 		})

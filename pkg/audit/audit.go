@@ -207,7 +207,8 @@ func (a *auditor) addVolume(entry *csi.ListVolumesResponse_Entry, unmatched map[
 	nodes := slices.Concat(earlier.PublishedNodes, entry.GetStatus().GetPublishedNodeIds())
 	slices.Sort(nodes)
 	unmatched[id] = UsedVolume{
-		ID: id, CapacityBytes: entry.GetVolume().GetCapacityBytes(),
+		ID:             id,
+		CapacityBytes:  entry.GetVolume().GetCapacityBytes(),
 		PublishedNodes: slices.Compact(nodes),
 	}
 }

@@ -227,8 +227,7 @@ func TestWritesAreBounded(t *testing.T) {
 		if got := now.Load(); got != maxWrites {
 			t.Errorf("%d writes are under way, want %d", got, maxWrites)
 		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 	})
 }
 

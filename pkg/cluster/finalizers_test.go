@@ -271,8 +271,7 @@ func TestPVFinalizersLogChangesOnce(t *testing.T) {
 		go func() { defer close(ended); f.Run(ctx, func() { asked++ }) }()
 		hour := func(granted string) {
 			a.change(func(a *authorizer) { a.granted = granted })
-			time.Sleep(time.Hour)
-			synctest.Wait()
+			synctest.Sleep(time.Hour)
 		}
 		hour("get")
 		hour("get update")

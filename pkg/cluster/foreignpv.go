@@ -46,8 +46,10 @@ func (f *foreignPV) GetObjectMeta() metav1.Object {
 // pv returns f as a PersistentVolume.
 func (f *foreignPV) pv() *corev1.PersistentVolume {
 	pv := &corev1.PersistentVolume{
-		Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion,
-		Status: corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(f.phase)},
+		Name:            f.name,
+		UID:             types.UID(f.uid),
+		ResourceVersion: f.resourceVersion,
+		Status:          corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(f.phase)},
 	}
 	if f.driver != "" {
 		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: f.driver}

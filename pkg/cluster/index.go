@@ -48,7 +48,7 @@ func indexers(indexes ...index) cache.Indexers {
 }
 
 // find returns the objects of c that have the value, converted and in no order.
-func find[T any](c *Cache, idx index, value string, convert func(any) T) []T {
+func (c *Cache) find[T any](idx index, value string, convert func(any) T) []T {
 	bucket, err := c.GetIndexer().ByIndex(idx.name, bucketOf(value))
 	if err != nil {
 		panic(err) // The cache was created without this index.

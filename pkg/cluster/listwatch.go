@@ -115,7 +115,8 @@ func (c *Cache) trimList(page runtime.Object) (runtime.Object, error) {
 		return nil, err
 	}
 	trimmed := &internalversion.List{
-		ResourceVersion: listMeta.GetResourceVersion(), Continue: listMeta.GetContinue(),
+		ResourceVersion: listMeta.GetResourceVersion(),
+		Continue:        listMeta.GetContinue(),
 	}
 	err = meta.EachListItemWithAlloc(page, func(item runtime.Object) error { return c.addTrimmed(trimmed, item) })
 	return trimmed, err

@@ -63,5 +63,5 @@ func (i *Informers) pvsWithClaimName(claim types.NamespacedName) []*corev1.Persi
 		// stopped. The store refuses only a duplicate name.
 		_ = i.pvs.GetIndexer().AddIndexers(i.pvs.guardIndexers(indexers(pvsByClaimName)))
 	})
-	return find(i.pvs, pvsByClaimName, claim.String(), asPV)
+	return i.pvs.find(pvsByClaimName, claim.String(), asPV)
 }

@@ -164,8 +164,7 @@ func TestEventsYieldToBursts(t *testing.T) {
 				for range tc.writes {
 					writers.Go(func() { _ = updateLease(t.Context(), clients.Operations, "operation", time.Hour) })
 				}
-				time.Sleep(tc.eventAfter)
-				synctest.Wait()
+				synctest.Sleep(tc.eventAfter)
 				sent := time.Now()
 				_, err := clients.Events.CoreV1().Events("default").Create(t.Context(), &corev1.Event{}, metav1.CreateOptions{})
 				if err != nil || time.Since(sent) != tc.want {

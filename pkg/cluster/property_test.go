@@ -50,8 +50,7 @@ func TestCachesActAsIfTheyHeldPlainObjects(t *testing.T) {
 						c.version++
 						c.change()
 					}
-					time.Sleep(2 * time.Minute)
-					synctest.Wait()
+					synctest.Sleep(2 * time.Minute)
 
 					plainClaims, plainPVs := c.plainClaims(t), c.plainPVs()
 					checkClaimReaders(t, i, plainClaims)
@@ -66,8 +65,7 @@ func TestCachesActAsIfTheyHeldPlainObjects(t *testing.T) {
 
 				changes := claims.changes.Load() + pvs.changes.Load()
 				resyncs := pvs.resyncs.Load()
-				time.Sleep(time.Hour)
-				synctest.Wait()
+				synctest.Sleep(time.Hour)
 				if claims.changes.Load()+pvs.changes.Load() != changes || pvs.resyncs.Load() == resyncs {
 					t.Error("a resync is missing, or looks like a change")
 				}

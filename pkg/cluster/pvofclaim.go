@@ -29,5 +29,5 @@ func (i *Informers) PVOfClaim(claim types.UID) *corev1.PersistentVolume {
 	if i.pvsByClaimUID == nil {
 		return nil
 	}
-	return cmp.Or(find(i.pvs, *i.pvsByClaimUID, string(claim), asPV)...)
+	return cmp.Or(i.pvs.find(*i.pvsByClaimUID, string(claim), asPV)...)
 }

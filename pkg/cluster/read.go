@@ -26,7 +26,7 @@ func (i *Informers) Claim(namespace, name string) *corev1.PersistentVolumeClaim 
 // that claim is being deleted, has a data source or a finalizer of this program, or names a volume
 // to which it isn't Bound yet.
 func (i *Informers) ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim {
-	return cmp.Or(find(i.claims, claimsByUID, string(uid), asClaim)...)
+	return cmp.Or(i.claims.find(claimsByUID, string(uid), asClaim)...)
 }
 
 // ClaimsBySource returns the claims of all namespaces and drivers whose data source has this key
@@ -42,7 +42,7 @@ func (i *Informers) ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeCla
 }
 
 func (i *Informers) indexedClaims(idx index, value string) []*corev1.PersistentVolumeClaim {
-	claims := find(i.claims, idx, value, asClaim)
+	claims := i.claims.find(idx, value, asClaim)
 	slices.SortFunc(claims, func(a, b *corev1.PersistentVolumeClaim) int {
 		return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 	})
@@ -73,7 +73,7 @@ func (i *Informers) PV(name string) *corev1.PersistentVolume { return asPV(get(i
 // PVsByHandle returns the PersistentVolumes with this volume handle (see InformersConfig.Handle),
 // sorted by name. They have the fields that PV returns.
 func (i *Informers) PVsByHandle(handle string) []*corev1.PersistentVolume {
-	return sortedByName(find(i.pvs, i.pvsByHandle, handle, asPV))
+	return sortedByName(i.pvs.find(i.pvsByHandle, handle, asPV))
 }
 
 func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
@@ -84,12 +84,12 @@ func sortedByName(pvs []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 // PVsByPath returns the PersistentVolumes whose directory has this path on any file server, including
 // hand-written NFS ones. They aren't sorted, because all volumes of a class may share a directory.
 func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
-	return find(i.pvs, pvsByPath, path, asPV)
+	return i.pvs.find(pvsByPath, path, asPV)
 }
 
 // ReleasedPVsByPath is like PVsByPath, but returns only those whose volume should be deleted.
 func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
-	return find(i.pvs, releasedPVsByPath, path, asPV)
+	return i.pvs.find(releasedPVsByPath, path, asPV)
 }
 
 // FindPVs scans all PersistentVolumes, and returns those of this driver that match, in no order.
@@ -128,7 +128,7 @@ func (i *Informers) AttachmentsOf(pvName string) []*storagev1.VolumeAttachment {
 	if i.attachments == nil || i.attachments.isIgnored() {
 		return nil
 	}
-	return find(i.attachments, attachmentsByVolume, pvName, asAttachment)
+	return i.attachments.find(attachmentsByVolume, pvName, asAttachment)
 }
 
 // Grants returns a namespace's ReferenceGrants in no order. It fails unless they are watched and synced.
@@ -144,7 +144,7 @@ func (i *Informers) Grants(namespace string) ([]*gatewayv1beta1.ReferenceGrant, 
 		}
 		return nil, fmt.Errorf("ReferenceGrants of namespace %q cannot be read: %w", namespace, err)
 	}
-	return find(i.grants, grantsByNamespace, namespace, as[*gatewayv1beta1.ReferenceGrant]), nil
+	return i.grants.find(grantsByNamespace, namespace, as[*gatewayv1beta1.ReferenceGrant]), nil
 }
 
 func get(c *Cache, key string) any {

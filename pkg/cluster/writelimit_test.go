@@ -67,8 +67,7 @@ func TestWriteLimit(t *testing.T) {
 		if err := send(ctx, http.MethodPost); !errors.Is(err, gone) {
 			t.Errorf("a write that nobody waits for: %v, want its cause", err)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if done.Load() != writes || most.Load() != maxWrites {
 			t.Errorf("%d writes ended, %d at most at a time, want %d and %d", done.Load(), most.Load(), writes, maxWrites)
 		}

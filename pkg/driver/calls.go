@@ -17,6 +17,9 @@ import (
 // method is a unary method of a generated CSI client, with the request Q and the response R.
 type method[Q, R any] func(context.Context, Q, ...grpc.CallOption) (R, error)
 
+// controllerMethod is a method of the controller service that isn't bound to a connection yet.
+type controllerMethod[Q, R any] func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error)
+
 // timeout is the time that a call may take.
 type timeout struct {
 	duration time.Duration
@@ -63,7 +66,7 @@ func (d *Driver) CreateTimeout(req *csi.CreateVolumeRequest) time.Duration {
 //     but its response cannot be read.
 //   - Any other error is the status that the driver sent, with or without a response message.
 func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
-	return sendWhenAllowed(ctx, d, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
+	return d.sendWhenAllowed(ctx, d.timeoutOfRequest(req), csi.ControllerClient.CreateVolume, req)
 }
 
 // DeleteVolume calls the driver with Timeouts.Delete, and returns errors as CreateVolume does.
@@ -72,7 +75,7 @@ func (d *Driver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest)
 // outcome.ErrPostponed. It doesn't send the call after that wait, because the caller must first
 // check again that nobody needs the volume.
 func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error {
-	_, err := send(ctx, d, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
+	_, err := d.send(ctx, d.timeoutOf("--delete-timeout", d.cfg.Timeouts.Delete), csi.ControllerClient.DeleteVolume, req)
 	if errors.Is(err, outcome.ErrPostponed) {
 		d.awaitCall(ctx)
 	}
@@ -81,7 +84,7 @@ func (d *Driver) DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest)
 
 // GetCapacity calls the driver with Config.Timeout. It waits and returns errors as CreateVolume does.
 func (d *Driver) GetCapacity(ctx context.Context, req *csi.GetCapacityRequest) (*csi.GetCapacityResponse, error) {
-	return sendWhenAllowed(ctx, d, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
+	return d.sendWhenAllowed(ctx, d.defaultTimeout(), csi.ControllerClient.GetCapacity, req)
 }
 
 // maxListSize limits a response to ListVolumes. A driver without paging returns all volumes at once.
@@ -133,12 +136,10 @@ func (d *Driver) awaitCall(ctx context.Context) bool {
 
 // sendWhenAllowed is like send, but first waits for Config.AwaitCall. The timeout begins after that
 // wait. If Config.MayCall has refused the call for good, the call is not sent.
-func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
-	rpc func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
-) (R, error) {
+func (d *Driver) sendWhenAllowed[Q, R any](ctx context.Context, limit timeout, rpc controllerMethod[Q, R], req Q) (R, error) {
 	for {
 		allowed := d.awaitCall(ctx)
-		resp, err := send(ctx, d, limit, rpc, req)
+		resp, err := d.send(ctx, limit, rpc, req)
 		// Try again only if Config.MayCall has refused a call that was allowed a moment ago.
 		if !allowed || !errors.Is(err, outcome.ErrPostponed) {
 			return resp, err
@@ -147,9 +148,7 @@ func sendWhenAllowed[Q, R any](ctx context.Context, d *Driver, limit timeout,
 }
 
 // send calls a method of the controller service, unless Config.MayCall returns an error.
-func send[Q, R any](ctx context.Context, d *Driver, limit timeout,
-	rpc func(csi.ControllerClient, context.Context, Q, ...grpc.CallOption) (R, error), req Q,
-) (resp R, err error) {
+func (d *Driver) send[Q, R any](ctx context.Context, limit timeout, rpc controllerMethod[Q, R], req Q) (resp R, err error) {
 	l, err := d.acquire(ctx)
 	if err != nil {
 		return resp, err
@@ -179,7 +178,7 @@ func call[Q, R any](ctx context.Context, progress *exchange, limit timeout, rpc 
 
 // setupCall makes one of the calls that probe and identify the driver on a new connection. If the
 // connection is lost, it returns errRestarted.
-func setupCall[Q, R any](ctx context.Context, d *Driver, l *link, rpc method[Q, R], req Q) (R, error) {
+func (d *Driver) setupCall[Q, R any](ctx context.Context, l *link, rpc method[Q, R], req Q) (R, error) {
 	// The end of ctx cancels the call, but the deadline of ctx is not passed on to the driver.
 	callCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

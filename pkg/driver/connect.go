@@ -127,7 +127,7 @@ func (d *Driver) identify(ctx context.Context, l *link, reporter *waitReporter, 
 		return Identity{}, err
 	}
 
-	info, err := setupCall(ctx, d, l, l.identity.GetPluginInfo, &csi.GetPluginInfoRequest{})
+	info, err := d.setupCall(ctx, l, l.identity.GetPluginInfo, &csi.GetPluginInfoRequest{})
 	name := info.GetName()
 	if err == nil && name == "" {
 		err = errors.New("the name is empty")
@@ -155,7 +155,7 @@ func (d *Driver) probe(ctx context.Context, l *link, reporter *waitReporter) err
 	ticker := time.NewTicker(probeInterval)
 	defer ticker.Stop()
 	for {
-		resp, err := setupCall(ctx, d, l, l.identity.Probe, &csi.ProbeRequest{})
+		resp, err := d.setupCall(ctx, l, l.identity.Probe, &csi.ProbeRequest{})
 		switch {
 		case err == nil && (resp.GetReady() == nil || resp.GetReady().GetValue()):
 			return nil // In CSI, a response without the ready field means that the driver is ready.
@@ -176,18 +176,18 @@ func (d *Driver) probe(ctx context.Context, l *link, reporter *waitReporter) err
 
 // readIdentity reads the capabilities of the driver and, with Config.Node, calls NodeGetInfo.
 func (d *Driver) readIdentity(ctx context.Context, l *link, name string) (Identity, error) {
-	plugin, err := setupCall(ctx, d, l, l.identity.GetPluginCapabilities, &csi.GetPluginCapabilitiesRequest{})
+	plugin, err := d.setupCall(ctx, l, l.identity.GetPluginCapabilities, &csi.GetPluginCapabilitiesRequest{})
 	if err != nil {
 		return Identity{}, fmt.Errorf("read the plugin capabilities of %q: %w", name, err)
 	}
-	controller, err := setupCall(ctx, d, l, l.controller.ControllerGetCapabilities, &csi.ControllerGetCapabilitiesRequest{})
+	controller, err := d.setupCall(ctx, l, l.controller.ControllerGetCapabilities, &csi.ControllerGetCapabilitiesRequest{})
 	if err != nil {
 		return Identity{}, fmt.Errorf("read the controller capabilities of %q: %w", name, err)
 	}
 
 	identity := Identity{Name: name, Plugin: pluginSet(plugin), Controller: controllerSet(controller)}
 	if d.cfg.Node {
-		if identity.Node, err = setupCall(ctx, d, l, l.node.NodeGetInfo, &csi.NodeGetInfoRequest{}); err != nil {
+		if identity.Node, err = d.setupCall(ctx, l, l.node.NodeGetInfo, &csi.NodeGetInfoRequest{}); err != nil {
 			return Identity{}, fmt.Errorf("read the node of %q: %w", name, err)
 		}
 	}

@@ -96,8 +96,7 @@ func TestSuperviseNoticesALossWithinASecond(t *testing.T) {
 		d := connect(t, ctx, Config{Address: "/mem", Timeout: time.Minute, dial: w.dial})
 		supervising(t, ctx, d)
 		server.Stop()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if got := len(log.lines("Lost the connection")); got != 1 {
 			t.Errorf("%d lines about the loss, want 1:\n%s", got, log.text())
 		}

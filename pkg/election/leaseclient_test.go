@@ -67,20 +67,17 @@ func TestPanickingLeaseRequestIsRetried(t *testing.T) {
 		}
 		f.do(func() { f.beforeUpdate = each })
 		c.start(t)
-		time.Sleep(20 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(20 * time.Second)
 		if got := len(s.asked()); c.leads() || got > 20 {
 			t.Errorf("leads: %v after %d requests in 20 s, want none and a pause after each panic", c.leads(), got)
 		}
 		f.do(func() { f.beforeUpdate = nil })
-		time.Sleep(15 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(15 * time.Second)
 		if !c.leads() {
 			t.Fatal("it does not lead after the pause")
 		}
 		f.do(func() { f.beforeUpdate = func() { panic("a leader's update") } })
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if !c.leads() || s.holder() != "a" {
 			t.Errorf("leads: %v, the holder is %q; want the lease kept", c.leads(), s.holder())
 		}

@@ -340,8 +340,7 @@ func TestPanickingLeaseWatchIsRestarted(t *testing.T) {
 		c, f := newFlaky(t, s, "a")
 		f.do(func() { f.beforeWatch = func() { panic("a watch") } })
 		c.start(t)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		watches := 0
 		f.do(func() { watches = len(f.watched) })
 		if watches != 1 {

@@ -244,7 +244,8 @@ func (l *Leader) recordEvent(lease *coordinationv1.Lease, message string) {
 		return
 	}
 	subject := &coordinationv1.Lease{
-		APIVersion: coordinationv1.SchemeGroupVersion.String(), Kind: "Lease",
+		APIVersion: coordinationv1.SchemeGroupVersion.String(),
+		Kind:       "Lease",
 		ObjectMeta: lease.ObjectMeta,
 	}
 	l.cfg.Events.Eventf(subject, corev1.EventTypeNormal, "LeaderElection", "%s %s", l.cfg.Identity, message)

@@ -75,8 +75,7 @@ func (s *eventStore) fail(claims int, message string) {
 
 // writesDuring lets the time pass, and returns the number of writes since its last call.
 func (s *eventStore) writesDuring(d time.Duration) int {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	writes := s.writes

@@ -476,13 +476,11 @@ func holdsNoOtherUp(t *testing.T, refusal error) {
 		for n := range objects {
 			events.QuietRecorder("us").Event(eventClaim(fmt.Sprint("c", n)), corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprint(n))
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if got := len(w.got()); got != objects {
 			t.Errorf("%d of %d events of the other namespace are written", got, objects)
 		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if tries != objects*maxTries || events.backlog.len() != 0 || strings.Count(log(), "Event dropped") != objects {
 			t.Errorf("%d tries, %d events wait; want %d and none, and each told once", tries, events.backlog.len(), objects*maxTries)
 		}

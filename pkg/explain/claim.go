@@ -24,7 +24,8 @@ func (x *Explainer) Claim(ctx context.Context, namespace, name string) (*ClaimEx
 	}
 	expl := &ClaimExplanation{
 		Claim:        claim,
-		selectedNode: volume.SelectedNode(claim), clock: x.clock,
+		selectedNode: volume.SelectedNode(claim),
+		clock:        x.clock,
 	}
 
 	if err := x.explainClaim(ctx, expl); err != nil {

@@ -30,7 +30,8 @@ func (inv *invocation) explainLimited(ctx context.Context, forbiddenErr error) (
 
 	expl := &ClaimExplanation{
 		Claim:  claim,
-		Answer: answerUnknown, clock: inv.clock,
+		Answer: answerUnknown,
+		clock:  inv.clock,
 	}
 	expl.addClusterCheck("ClusterReadable", "the objects that the sidecar reads can be read", CheckUnknown,
 		"only the PVC's namespace was read; the full checks need the ClusterRole of explain-rights.yaml")
@@ -55,16 +56,16 @@ func (inv *invocation) limitedClaimFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, forbiddenErr error,
 ) (waits.ClaimFacts, error) {
 	facts := waits.ClaimFacts{
-		Claim:    claim,
-		ClassErr: forbiddenErr,
-		PVErr:    forbiddenErr,
-
+		Claim:      claim,
+		ClassErr:   forbiddenErr,
+		PVErr:      forbiddenErr,
 		RecordsErr: forbiddenErr,
 		Sidecar: locate.Health{
 			State: locate.Unknown,
 			Cause: "no failure is recorded, and you are not allowed to see the sidecar: " +
 				"ask an administrator to run " + hint.Plugin("status"),
-		}}
+		},
+	}
 	if claim.DeletionTimestamp == nil {
 		return facts, nil
 	}

@@ -53,7 +53,8 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	}
 	expl := &VolumeExplanation{
 		PV:     pv,
-		Answer: AnswerNothing, clock: x.clock,
+		Answer: AnswerNothing,
+		clock:  x.clock,
 	}
 	facts, record, recordsErr := x.volumeFacts(ctx, expl)
 

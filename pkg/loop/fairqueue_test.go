@@ -159,8 +159,7 @@ func TestWaitedCountsPassesThatCall(t *testing.T) {
 			return call(ctx, time.Second, codes.OK)
 		})
 		ObserveCall(t.Context(), nil) // outside of a loop
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if want := []string{"a 0s", "b 2s"}; !slices.Equal(got, want) {
 			t.Errorf("observed %q, want %q", got, want)
 		}
@@ -268,8 +267,7 @@ func TestNoKeyLostDoubledOrStarved(t *testing.T) {
 					w.sated = true
 				})
 
-				time.Sleep(2 * time.Minute)
-				synctest.Wait()
+				synctest.Sleep(2 * time.Minute)
 				if l.Len()+len(l.fair.busyByClass)+len(l.retries.keys)+len(l.retries.storages) > 0 || !l.fair.order.empty() {
 					t.Errorf("an idle loop keeps state: %+v, %+v", l.fair, l.retries)
 				}

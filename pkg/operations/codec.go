@@ -86,7 +86,8 @@ func Encode(op Operation, leaseUID types.UID) (string, error) {
 	}
 
 	stored := wire{
-		Version: Version, LeaseUID: leaseUID,
+		Version:   Version,
+		LeaseUID:  leaseUID,
 		Operation: op,
 		Secrets:   secretRefs(op.Secrets),
 		Request:   request,

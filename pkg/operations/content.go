@@ -61,10 +61,12 @@ func readStatus(lease *coordinationv1.Lease, claim types.UID) (operationStatus, 
 		return found, true
 	}
 
-	return operationStatus{Claim: claim,
+	return operationStatus{
+		Claim:       claim,
 		RequestedAt: Record{Lease: lease}.Since(),
 		// An unreadable status may have set Unattended, which forbids deleting the volume.
-		Unattended: annotated && err != nil}, false
+		Unattended: annotated && err != nil,
+	}, false
 }
 
 // fill writes the content into the Lease object. This process becomes the holder, unless the

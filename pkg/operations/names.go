@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
+	validcontent "k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation"
 
@@ -56,7 +57,7 @@ func (n names) leaseNumber(name string) (int, bool) {
 // labels returns the labels that identify the Leases of this driver and of its node, if any.
 func (n names) labels() map[string]string {
 	driver := n.driver
-	if len(validation.IsValidLabelValue(driver)) > 0 {
+	if len(validcontent.IsLabelValue(driver)) > 0 {
 		driver = hashOf(driver)
 	}
 	result := map[string]string{wellknown.LabelOperationsOf: driver}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/util/validation"
+	validcontent "k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 func encodeBase64(data []byte) string { return base64.StdEncoding.EncodeToString(data) }
@@ -34,7 +34,7 @@ func TestNames(t *testing.T) {
 func TestLabelsAreValid(t *testing.T) {
 	for _, driver := range []string{testDriver, strings.Repeat("d", 63), strings.Repeat("d", 100), "bad/name"} {
 		for key, value := range (names{lease: "l", driver: driver, node: strings.Repeat("n", 253)}).labels() {
-			if msgs := validation.IsValidLabelValue(value); len(msgs) > 0 {
+			if msgs := validcontent.IsLabelValue(value); len(msgs) > 0 {
 				t.Errorf("label %s=%s of driver %s: %v", key, value, driver, msgs)
 			}
 		}

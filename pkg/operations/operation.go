@@ -133,7 +133,9 @@ func Of(plan *provisioning.Plan) Operation {
 func (op Operation) Plan() *provisioning.Plan {
 	pv := op.PersistentVolume
 	claim := &corev1.PersistentVolumeClaim{
-		Namespace: op.Claim.Namespace, Name: op.Claim.Name, UID: op.Claim.UID,
+		Namespace: op.Claim.Namespace,
+		Name:      op.Claim.Name,
+		UID:       op.Claim.UID,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			StorageClassName: &op.Class.Name,
 			AccessModes:      pv.AccessModes,
@@ -148,7 +150,8 @@ func (op Operation) Plan() *provisioning.Plan {
 	plan := &provisioning.Plan{
 		Claim: claim,
 		Class: &storagev1.StorageClass{
-			Name: op.Class.Name, UID: op.Class.UID,
+			Name:          op.Class.Name,
+			UID:           op.Class.UID,
 			Provisioner:   pv.Provisioner,
 			ReclaimPolicy: pv.ReclaimPolicy,
 			MountOptions:  pv.MountOptions,

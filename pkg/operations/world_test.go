@@ -212,6 +212,5 @@ func (a *api) wantContent(t *testing.T, want map[string]string) {
 
 // pass advances the time of the synctest bubble.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }

@@ -55,7 +55,9 @@ func namingOf(settings provisioning.Settings) volumeNaming {
 func volumeNameLacksMarker(settings provisioning.Settings, namespace, name string) bool {
 	const sampleUID = "0b1c2d3e-4f50-6172-8394-a5b6c7d8e9f0"
 	claim := &corev1.PersistentVolumeClaim{
-		Namespace: namespace, Name: name, UID: sampleUID,
+		Namespace: namespace,
+		Name:      name,
+		UID:       sampleUID,
 	}
 
 	volumeName, err := settings.ClaimVolumeName(claim)

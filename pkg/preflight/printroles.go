@@ -38,8 +38,9 @@ type manifests struct {
 
 func newManifests(items []runtime.Object) (query.Answer, error) {
 	list := manifests{
-		APIVersion: "v1", Kind: "List",
-		Items: items,
+		APIVersion: "v1",
+		Kind:       "List",
+		Items:      items,
 	}
 	for _, item := range items {
 		document, err := yaml.Marshal(item)

@@ -59,7 +59,8 @@ func (m Machine) stepWithoutOperation(s State, in Input, now time.Time) (State, 
 		// The claim needs a volume. The operation is recorded before the driver is called, so that
 		// the next process can find the volume after a crash.
 		return Beginning{
-			Plan: in.Plan, Progress: Progress{RequestedAt: now},
+			Plan:     in.Plan,
+			Progress: Progress{RequestedAt: now},
 		}, []Action{RecordOperation{}}
 	case Ignored:
 		// Without a Source, the StorageClass is missing, so the claim is retried. With a Source, a

@@ -35,7 +35,7 @@ const listErrorInterval = 30 * time.Second
 func (x *Index) Run(ctx context.Context) {
 	logger := klog.FromContext(ctx)
 	reflector := cache.NewReflectorWithOptions(
-		listerWatcher(x, "csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
+		x.listerWatcher("csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
 		&storagev1.CSINode{}, x.csiNodeStore(), cache.ReflectorOptions{Logger: &logger, Name: "csinodes"})
 	var running sync.WaitGroup
 	running.Go(func() { loop.RunUntil(ctx, reflector.RunWithContext) })
@@ -52,7 +52,7 @@ func (x *Index) watchNodes(ctx context.Context) {
 		keys := x.takeKeysToWatch()
 		logger.V(2).Info("Reading the topology labels of all nodes", "keys", slices.Sorted(maps.Keys(keys)))
 		reflector := cache.NewReflectorWithOptions(
-			listerWatcher(x, "nodes", x.cfg.Metadata.Resource(nodesResource), x.cfg.Metadata),
+			x.listerWatcher("nodes", x.cfg.Metadata.Resource(nodesResource), x.cfg.Metadata),
 			&metav1.PartialObjectMetadata{}, x.nodeStore(keys), cache.ReflectorOptions{Logger: &logger, Name: "nodes"})
 
 		watchCtx, stopWatch := context.WithCancel(ctx)
@@ -131,7 +131,7 @@ type reader[L runtime.Object] interface {
 
 // listerWatcher returns the reflector's source for a resource. It records errors for LastError, and
 // waits out an outage of the API server. clientset is the clientset that client comes from.
-func listerWatcher[L runtime.Object](x *Index, resource string, client reader[L], clientset any) cache.ListerWatcher {
+func (x *Index) listerWatcher[L runtime.Object](resource string, client reader[L], clientset any) cache.ListerWatcher {
 	record := func(err error) { x.recordError(resource, err) }
 	return cluster.ReflectorSource(&cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {

@@ -98,10 +98,12 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 			x.nextListDone = make(chan struct{})
 		},
 		trim: func(n *metav1.PartialObjectMetadata) any {
-			return &metav1.PartialObjectMetadata{TypeMeta: n.TypeMeta,
+			return &metav1.PartialObjectMetadata{
+				TypeMeta:        n.TypeMeta,
 				Name:            n.Name,
 				ResourceVersion: n.ResourceVersion,
-				Labels:          topology.Restrict(n.Labels, isKept).Map()}
+				Labels:          topology.Restrict(n.Labels, isKept).Map(),
+			}
 		},
 	}
 }
@@ -119,8 +121,9 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 		afterList: func() { x.csiNodesSynced = true },
 		trim: func(n *storagev1.CSINode) any {
 			trimmed := &storagev1.CSINode{
-				TypeMeta: n.TypeMeta,
-				Name:     n.Name, ResourceVersion: n.ResourceVersion,
+				TypeMeta:        n.TypeMeta,
+				Name:            n.Name,
+				ResourceVersion: n.ResourceVersion,
 			}
 			if entry := x.driverEntry(n); entry != nil {
 				trimmed.Spec.Drivers = []storagev1.CSINodeDriver{{Name: entry.Name, TopologyKeys: entry.TopologyKeys}}

@@ -50,7 +50,7 @@ func CheckClone(facts CloneFacts) (Content, error) {
 	// RequestBytes returns 0 if the claim requests no storage, which is not an error here.
 	minBytes, _ := RequestBytes(facts.Claim)
 	if facts.GrowToSourceSize {
-		minBytes = max(minBytes, inBytes(facts.SourcePV.Spec.Capacity.Storage()))
+		minBytes = max(minBytes, facts.SourcePV.Spec.Capacity.Storage().Value())
 	}
 	return Content{
 		VolumeContentSource: &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{
@@ -65,7 +65,7 @@ func CheckClone(facts CloneFacts) (Content, error) {
 // Users are familiar with this order.
 func validateClone(facts CloneFacts) error {
 	sourceClaim := facts.Source
-	requestedBytes := inBytes(facts.Claim.Spec.Resources.Requests.Storage())
+	requestedBytes := facts.Claim.Spec.Resources.Requests.Storage().Value()
 
 	switch {
 	// The source must exist, be bound, and stay until the clone is done.
@@ -89,10 +89,10 @@ func validateClone(facts CloneFacts) error {
 			facts.Claim.Name)
 
 	// Without --grow-to-source-size, the clone must request at least as much storage as its source.
-	case !facts.GrowToSourceSize && requestedBytes < inBytes(sourceClaim.Spec.Resources.Requests.Storage()):
+	case !facts.GrowToSourceSize && requestedBytes < sourceClaim.Spec.Resources.Requests.Storage().Value():
 		return fmt.Errorf(
 			"new PVC request must be greater than or equal in size to the specified PVC data source, requested %d but source is %d: %s",
-			requestedBytes, inBytes(sourceClaim.Spec.Resources.Requests.Storage()),
+			requestedBytes, sourceClaim.Spec.Resources.Requests.Storage().Value(),
 			hint.RecreateWith(facts.sourceBytes()))
 
 	// The source must name its PersistentVolume, which is checked next.
@@ -120,7 +120,7 @@ func (f CloneFacts) sourceBytes() int64 {
 	if f.SourcePV == nil {
 		return requested
 	}
-	return max(requested, inBytes(f.SourcePV.Spec.Capacity.Storage()))
+	return max(requested, f.SourcePV.Spec.Capacity.Storage().Value())
 }
 
 // checkSourceVolume returns an error unless the PersistentVolume of the source belongs to the driver

@@ -3,11 +3,9 @@ package source
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/utils/ptr"
 )
 
@@ -30,16 +28,7 @@ func withSource(ref Reference, err error) error {
 // RequestBytes returns the storage request of the claim in bytes, and whether there is one.
 func RequestBytes(claim *corev1.PersistentVolumeClaim) (int64, bool) {
 	size, ok := claim.Spec.Resources.Requests[corev1.ResourceStorage]
-	return inBytes(&size), ok
-}
-
-// inBytes returns a size in bytes, rounded up. It caps the result at MaxInt64, because
-// Quantity.Value returns 0 for larger sizes.
-func inBytes(size *resource.Quantity) int64 {
-	if size.CmpInt64(math.MaxInt64) >= 0 {
-		return math.MaxInt64
-	}
-	return size.Value()
+	return size.Value(), ok
 }
 
 // modeOf returns the volume mode, which defaults to Filesystem.

@@ -56,7 +56,7 @@ func CheckSnapshot(facts SnapshotFacts) (Content, error) {
 	// RequestBytes returns 0 if the claim requests no storage, which is not an error here.
 	minBytes, _ := RequestBytes(facts.Claim)
 	if size := facts.Snapshot.Status.RestoreSize; facts.GrowToSourceSize && size != nil {
-		minBytes = max(minBytes, inBytes(size))
+		minBytes = max(minBytes, size.Value())
 	}
 	return Content{
 		VolumeContentSource: &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{
@@ -91,9 +91,9 @@ func validateRestore(facts SnapshotFacts) error {
 		switch requested, hasRequest := RequestBytes(facts.Claim); {
 		case !hasRequest:
 			return fmt.Errorf("PVC %s/%s requests no capacity", facts.Claim.Namespace, facts.Claim.Name)
-		case !facts.GrowToSourceSize && requested < inBytes(size):
+		case !facts.GrowToSourceSize && requested < size.Value():
 			return fmt.Errorf("requested volume size %d is less than the size %d for the source snapshot %s: %s",
-				requested, inBytes(size), snapshot.Name, hint.RecreateWith(inBytes(size)))
+				requested, size.Value(), snapshot.Name, hint.RecreateWith(size.Value()))
 		}
 	}
 	return checkMode(facts)

@@ -263,16 +263,15 @@ func spreadKey(name, uid string) (hash, ordinal uint32) {
 	if name == "" {
 		return fnv1(uid), 0
 	}
-	lastDash := strings.LastIndexByte(name, '-')
-	if lastDash < 0 {
-		return fnv1(name), 0
-	}
-	number, err := strconv.ParseUint(name[lastDash+1:], 10, 32)
+	prefix, suffix, _ := strings.CutLast(name, "-")
+	number, err := strconv.ParseUint(suffix, 10, 32)
 	if err != nil {
 		return fnv1(name), 0
 	}
-	templateAndSet := name[:lastDash]
-	return fnv1(templateAndSet[strings.LastIndexByte(templateAndSet, '-')+1:]), uint32(number)
+	if _, set, hasTemplate := strings.CutLast(prefix, "-"); hasTemplate {
+		return fnv1(set), uint32(number)
+	}
+	return fnv1(prefix), uint32(number)
 }
 
 // fnv1 is 32-bit FNV-1.

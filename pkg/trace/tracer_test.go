@@ -19,10 +19,10 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+	"uuid"
 
 	"github.com/go-logr/logr/funcr"
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/uuid"
 	"go.opentelemetry.io/otel"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"google.golang.org/grpc"
@@ -153,7 +153,7 @@ func TestSamplingRatio(t *testing.T) {
 		sampler := uuidSampler{sdktrace.TraceIDRatioBased(ratio)}
 		kept := 0
 		for range all {
-			id := traceID(uuid.NewString())
+			id := traceID(uuid.NewV4().String())
 			if sampler.ShouldSample(sdktrace.SamplingParameters{ParentContext: t.Context(), TraceID: id}).Decision == sdktrace.RecordAndSample {
 				kept++
 			}

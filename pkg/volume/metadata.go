@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -130,8 +130,8 @@ func checkPattern(pattern string) error {
 	if strings.Contains(key, "*") {
 		return fmt.Errorf("%q: the only wildcard is /* after a prefix, as in example.com/*", pattern)
 	}
-	// The prefix of an annotation may have uppercase letters, which IsQualifiedName would reject.
-	if problems := validation.IsQualifiedName(strings.ToLower(key)); len(problems) > 0 {
+	// The prefix of an annotation may have uppercase letters, which IsLabelKey would reject.
+	if problems := content.IsLabelKey(strings.ToLower(key)); len(problems) > 0 {
 		return fmt.Errorf("%q is neither a key nor a prefix such as example.com/*: %s",
 			pattern, strings.Join(problems, "; "))
 	}

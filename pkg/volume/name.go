@@ -67,9 +67,8 @@ func NamedAfter(name string, uid types.UID) bool {
 		return strings.HasSuffix(prefix, "-")
 	}
 
-	lastDash := strings.LastIndexByte(name, '-')
-	digits := name[lastDash+1:]
-	return lastDash > 0 && len(digits) >= minDigits &&
+	prefix, digits, found := strings.CutLast(name, "-")
+	return found && prefix != "" && len(digits) >= minDigits &&
 		strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
 }
 

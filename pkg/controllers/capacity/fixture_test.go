@@ -283,8 +283,7 @@ func (s *stage) run() {
 
 // settle waits for what follows from a change, but not for a poll or a retry.
 func (s *stage) settle() {
-	time.Sleep(300 * time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(300 * time.Millisecond)
 }
 
 // bufferLog keeps the log of the next run, and returns a function that returns its errors.

@@ -154,8 +154,7 @@ func TestPollIsSpread(t *testing.T) {
 			return &csi.GetCapacityResponse{AvailableCapacity: 1}, nil
 		})
 		s.run()
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		s.stop()
 		if perSecond[0] != 1200 {
 			t.Errorf("%d calls in the first second, want all 1200 pairs", perSecond[0])

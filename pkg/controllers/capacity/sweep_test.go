@@ -118,8 +118,7 @@ func TestSweeper(t *testing.T) {
 					sweeps time.Duration
 					want   []string
 				}{{0, tc.want1}, {1, tc.want2}, {3, tc.want5}} {
-					time.Sleep(step.sweeps * defaultSweepInterval)
-					synctest.Wait()
+					synctest.Sleep(step.sweeps * defaultSweepInterval)
 					if diff := cmp.Diff(step.want, namesOf(t, client)); diff != "" {
 						t.Errorf("objects %d sweeps later (-want +got):\n%s", step.sweeps, diff)
 					}
@@ -153,14 +152,12 @@ func TestSweeperStartsAgain(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			time.Sleep(defaultSweepInterval / 2)
-			synctest.Wait()
+			synctest.Sleep(defaultSweepInterval / 2)
 			if got := namesOf(t, client); !slices.Contains(got, "gone") {
 				t.Errorf("term %d, one sweep: %v is left, want all", term, got)
 			}
 			if term == 2 {
-				time.Sleep(defaultSweepInterval)
-				synctest.Wait()
+				synctest.Sleep(defaultSweepInterval)
 				if got := namesOf(t, client); slices.Contains(got, "gone") {
 					t.Errorf("two sweeps of one term: %v is left", got)
 				}

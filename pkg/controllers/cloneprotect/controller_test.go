@@ -333,8 +333,7 @@ func TestSpread(t *testing.T) {
 		if count, _ := writes(client); count != 0 {
 			t.Error("written at once")
 		}
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 		if count, _ := writes(client); count != 1 {
 			t.Errorf("%d writes after the spread, want 1", count)
 		}

@@ -34,7 +34,8 @@ const (
 var lockHeld = judgement{
 	Action:        guard.AwaitSidecar,
 	MayBeDeleting: true,
-	Cause:         errors.New("the deletion waits for another call to the driver for a volume of this name")}
+	Cause:         errors.New("the deletion waits for another call to the driver for a volume of this name"),
+}
 
 // handleWait records and reports why the deletion must wait, and returns when to check again.
 func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) loop.Result {

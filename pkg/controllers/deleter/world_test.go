@@ -224,8 +224,7 @@ func (l laggingHandlers) OnPV(handle cluster.Handler[*corev1.PersistentVolume]) 
 }
 
 func (w *world) pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (w *world) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest) error {

@@ -130,8 +130,7 @@ func (s *scene) run() (end func()) {
 }
 
 func (s *scene) pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // count returns how many requests were of one of these kinds: verb and resource.

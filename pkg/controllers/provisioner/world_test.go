@@ -213,8 +213,7 @@ func (w *world) term(drain time.Duration) time.Duration {
 // pass waits for d and until all goroutines are blocked.
 func (w *world) pass(d time.Duration) {
 	w.api.deliverDuring(func() {
-		time.Sleep(d)
-		synctest.Wait()
+		synctest.Sleep(d)
 	})
 }
 

@@ -53,13 +53,11 @@ func TestSweepInterval(t *testing.T) {
 		if got := lists(); got != 1 {
 			t.Errorf("%d sweeps at the start, want 1", got)
 		}
-		time.Sleep(4 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(4 * time.Minute)
 		if got := lists(); got != 1 {
 			t.Errorf("%d sweeps after 4 minutes, want 1", got)
 		}
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		if got := lists(); got != 2 {
 			t.Errorf("%d sweeps after 6 minutes, want 2", got)
 		}
@@ -87,17 +85,14 @@ func TestWaitForAPI(t *testing.T) {
 		failure := failing(w.disc.Fake, "get", "resource")
 		failure.Store(&down)
 		end := run(t, c)
-		time.Sleep(4 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(4 * time.Minute)
 		failure.Store(&absent)
-		time.Sleep(10 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Minute)
 		if got := requests(&w.snap.Fake); len(got) != 0 {
 			t.Errorf("requests %v while there are no snapshots", got)
 		}
 		failure.Store(nil)
-		time.Sleep(3 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Minute)
 		if got := w.stripped(t); len(got) != 1 {
 			t.Errorf("stripped %v, want one", got)
 		}
@@ -148,8 +143,7 @@ func TestSpread(t *testing.T) {
 		if got := w.stripped(t); len(got) != 0 {
 			t.Error("swept at once")
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if got := w.stripped(t); len(got) != 1 {
 			t.Errorf("stripped %v after the spread, want one", got)
 		}

@@ -119,8 +119,7 @@ func (w *world) start(node string, filtered bool) view {
 
 // settle returns when the caches have followed all changes, even after the longest backoff.
 func settle() {
-	time.Sleep(2 * time.Minute)
-	synctest.Wait()
+	synctest.Sleep(2 * time.Minute)
 }
 
 // withBothLists runs a test with paged lists, and with streaming ones.

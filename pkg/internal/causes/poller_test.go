@@ -46,8 +46,7 @@ func (c *crowd) retry() {
 
 // pollsIn lets time pass, and returns the number of polls in it.
 func (c *crowd) pollsIn(d time.Duration) int64 {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	return c.polls.Swap(0)
 }
 

@@ -68,8 +68,7 @@ func TestEvents(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- c.Run(stop, ctx) }()
 		pass := func(d time.Duration) (got []string) {
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			for len(events.Events) > 0 {
 				got = append(got, <-events.Events)
 			}
@@ -134,12 +133,12 @@ func TestEventsComeBeforeTheLimit(t *testing.T) {
 				go func() { _ = c.Run(stop, ctx) }()
 				time.Sleep(lost)
 				w.set(func(w *world) { w.since = time.Now() })
-				time.Sleep(tc.quiet - time.Millisecond)
-				if synctest.Wait(); len(events.Events) != 0 {
+				synctest.Sleep(tc.quiet - time.Millisecond)
+				if len(events.Events) != 0 {
 					t.Errorf("limit %s: an event within %s", tc.limit, tc.quiet)
 				}
-				time.Sleep(tc.due - tc.quiet + time.Millisecond)
-				if synctest.Wait(); len(events.Events) != 1 {
+				synctest.Sleep(tc.due - tc.quiet + time.Millisecond)
+				if len(events.Events) != 1 {
 					t.Errorf("limit %s: %d events after %s, want one", tc.limit, len(events.Events), tc.due)
 				}
 			})

@@ -59,12 +59,7 @@ func (h *HTTP) Endpoint() string { return withBrackets(cmp.Or(h.Address, h.Metri
 // withBrackets adds the brackets around an IPv6 host in host:port if they are missing. A manifest
 // cannot put them around $(POD_IP), because it does not know the cluster's IP family.
 func withBrackets(address string) string {
-	colon := strings.LastIndexByte(address, ':')
-	if colon < 0 {
-		return address
-	}
-	host := address[:colon]
-	port := address[colon+1:]
+	host, port, _ := strings.CutLast(address, ":")
 	if ip, err := netip.ParseAddr(host); err != nil || !ip.Is6() || port == "" {
 		return address
 	}

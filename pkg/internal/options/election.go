@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 // jitterFactor has the value of client-go's leaderelection.JitterFactor. Importing that package
@@ -55,7 +55,7 @@ func (e *Election) validateLease(f *Findings) {
 	f.Namespace("leader-election-namespace", e.Namespace)
 	for _, key := range slices.Sorted(maps.Keys(e.Labels)) {
 		value := e.Labels[key]
-		if problems := append(validation.IsQualifiedName(key), validation.IsValidLabelValue(value)...); len(problems) > 0 {
+		if problems := append(content.IsLabelKey(key), content.IsLabelValue(value)...); len(problems) > 0 {
 			f.Errorf("--leader-election-labels: %s:%s is not a valid label: %s", key, value, strings.Join(problems, "; "))
 		}
 	}

@@ -161,8 +161,7 @@ func TestInformersAreBackSoonAfterAnOutage(t *testing.T) {
 					}
 				}
 				s.down.Store(false)
-				time.Sleep(longestPause + firstBackoff)
-				synctest.Wait()
+				synctest.Sleep(longestPause + firstBackoff)
 				if int(s.watches.Load()) != len(lists) || !informers.Synced() {
 					t.Errorf("%s, started during the outage: %t; %d watches, missing %q", name, startsDuringIt, s.watches.Load(), informers.Missing())
 				}
@@ -234,8 +233,7 @@ func TestStopDuringAnOutage(t *testing.T) {
 		_, stop := s.start(t, false)
 		time.Sleep(time.Minute)
 		s.crash()
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		began, requests := time.Now(), s.requests.Load()
 		stop()
 		took := time.Since(began)
@@ -263,8 +261,7 @@ func TestInformersAreBackSoonAfterPermissionsReturn(t *testing.T) {
 					t.Errorf("%d: the denial is not reported", code)
 				}
 				s.down.Store(false)
-				time.Sleep(longestPause + secondBackoff)
-				synctest.Wait()
+				synctest.Sleep(longestPause + secondBackoff)
 				if int(s.watches.Load()) != len(lists) || !informers.Synced() {
 					t.Errorf("%d, denied from the start: %t; %d watches, missing %q", code, startsWithout, s.watches.Load(), informers.Missing())
 				}
@@ -345,8 +342,7 @@ func TestCacheThatMayNotWatchKeepsListing(t *testing.T) {
 		})
 		informers := startWithoutProbes(t, client, cluster.InformersConfig{Attachments: true})
 		attached.Store(true)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if len(informers.AttachmentsOf("pv")) != 1 {
 			t.Error("the cache lacks the new VolumeAttachment")
 		}

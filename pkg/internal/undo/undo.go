@@ -21,8 +21,10 @@ const RestoreWarning = "Don't restore a backup into the new PVC: " +
 // the namespace of the volume's claimRef, which must not be nil.
 func ClaimFor(pv *corev1.PersistentVolume, name string) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{
-		APIVersion: "v1", Kind: wellknown.KindClaim,
-		Namespace: pv.Spec.ClaimRef.Namespace, Name: name,
+		APIVersion: "v1",
+		Kind:       wellknown.KindClaim,
+		Namespace:  pv.Spec.ClaimRef.Namespace,
+		Name:       name,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			VolumeName:                pv.Name,
 			StorageClassName:          new(storagehelpers.GetPersistentVolumeClass(pv)),

@@ -75,7 +75,8 @@ func Of(object metav1.Object) *Workload {
 
 	pod := object.(*corev1.Pod)
 	return &Workload{
-		Kind: Pod, Name: pod.Name,
+		Kind: Pod,
+		Name: pod.Name,
 		Pod:  pod,
 		meta: pod.ObjectMeta,
 	}
@@ -90,7 +91,8 @@ func fromTemplate(
 	pod.Name = ""
 
 	return &Workload{
-		Kind: kind, Name: meta.Name,
+		Kind:     kind,
+		Name:     meta.Name,
 		Pod:      pod,
 		Selector: selector,
 		meta:     meta,

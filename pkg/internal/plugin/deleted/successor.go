@@ -53,7 +53,8 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 		return name == undo.FinalizerPVInUse || undo.IsAttacherFinalizer(name)
 	})
 	pv := &corev1.PersistentVolume{
-		APIVersion: "v1", Kind: "PersistentVolume",
+		APIVersion:  "v1",
+		Kind:        "PersistentVolume",
 		Name:        old.Name,
 		Labels:      maps.Clone(old.Labels),
 		Annotations: maps.Clone(old.Annotations),

@@ -72,8 +72,9 @@ func (w workloads) expectedPods() []*corev1.Pod {
 func placeholderPod(set *appsv1.StatefulSet, replica waits.Replica) *corev1.Pod {
 	owner := metav1.NewControllerRef(set, statefulSetKind.WithVersion("v1"))
 	pod := &corev1.Pod{
-		Name: replica.PodName(), OwnerReferences: []metav1.OwnerReference{*owner},
-		Spec: corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
+		Name:            replica.PodName(),
+		OwnerReferences: []metav1.OwnerReference{*owner},
+		Spec:            corev1.PodSpec{Volumes: slices.Clone(set.Spec.Template.Spec.Volumes)},
 	}
 	for _, template := range set.Spec.VolumeClaimTemplates {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: replica.ClaimName(template.Name)}

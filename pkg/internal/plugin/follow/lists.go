@@ -158,7 +158,8 @@ func (r *Reader) listNodes(ctx context.Context) ([]*corev1.Node, error) {
 	var nodes []*corev1.Node
 	err := locate.Each(ctx, pagedQuery("nodes"), r.client.CoreV1().Nodes().List, func(node *corev1.Node) {
 		nodes = append(nodes, &corev1.Node{
-			Name: node.Name, Labels: node.Labels,
+			Name:   node.Name,
+			Labels: node.Labels,
 			Spec:   corev1.NodeSpec{Unschedulable: node.Spec.Unschedulable, Taints: node.Spec.Taints},
 			Status: corev1.NodeStatus{Conditions: node.Status.Conditions},
 		})

@@ -27,11 +27,11 @@ func (r Replica) ClaimName(template string) string {
 // Ordinal returns the number at the end of the name of a replica's pod or PVC. It returns false if
 // the name doesn't end with a hyphen and a number.
 func Ordinal(name string) (int, bool) {
-	hyphen := strings.LastIndex(name, "-")
-	if hyphen < 0 {
+	_, suffix, found := strings.CutLast(name, "-")
+	if !found {
 		return 0, false
 	}
-	ordinal, err := strconv.Atoi(name[hyphen+1:])
+	ordinal, err := strconv.Atoi(suffix)
 	return ordinal, err == nil
 }
 

@@ -108,7 +108,9 @@ func (p *Protector) warnOfLostDelay(pv *corev1.PersistentVolume, class *storagev
 	}
 
 	claim := &corev1.PersistentVolumeClaim{
-		Namespace: ref.Namespace, Name: ref.Name, UID: ref.UID,
+		Namespace: ref.Namespace,
+		Name:      ref.Name,
+		UID:       ref.UID,
 	}
 	p.events.Record(claim, eventDelayLost(pv))
 	p.events.Forget(claim.UID) // Nothing else in the deleter frees the recorder's memory of a PVC.

@@ -145,7 +145,9 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 			"volumes", len(polled), "advice", guard.PolledAdvice)
 		if pod := p.pod; pod != nil {
 			p.events.Record(&corev1.Pod{
-				Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID,
+				Namespace: pod.Namespace,
+				Name:      pod.Name,
+				UID:       pod.UID,
 			}, event)
 		}
 	}

@@ -82,8 +82,12 @@ func (r *Rebinder) Offer(
 // cachedRebindFacts returns the input for rebind.Decide as the caches show it. The cached
 // PersistentVolumes lack their size and modes.
 func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) rebind.Facts {
-	facts := rebind.Facts{Settings: r.reader.Settings, Claim: claim, Class: class,
-		NamespaceCreated: r.memory.get(claim.UID).namespaceCreated}
+	facts := rebind.Facts{
+		Settings:         r.reader.Settings,
+		Claim:            claim,
+		Class:            class,
+		NamespaceCreated: r.memory.get(claim.UID).namespaceCreated,
+	}
 	for _, pv := range r.reader.CachedNamesakes(claim) {
 		facts.Volumes = append(facts.Volumes, rebind.VolumeOf(r.reader.Settings, pv, class, time.Now()))
 	}
