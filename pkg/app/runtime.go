@@ -10,6 +10,7 @@ import (
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"google.golang.org/grpc/grpclog"
+	clientfeatures "k8s.io/client-go/features"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
@@ -48,11 +49,13 @@ func silenceGRPC() {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 }
 
-// setUpRuntime configures memory limits, GOMAXPROCS and heap profiling at startup.
+// setUpRuntime configures memory limits, GOMAXPROCS, the decoding of watches and heap profiling at
+// startup.
 func setUpRuntime(logger klog.Logger, o *options.Options) {
 	// A privileged container sees the cgroups of the whole node. FromCgroup finds its own among them.
 	setUpMemory(logger, o.Environment, memlimit.FromCgroup)
 	setUpProcs(logger, o.Environment, o.Connection.SetMaxProcs)
+	setUpWatchDecoding(logger, o.Environment)
 	if !o.HTTP.Pprof {
 		runtime.MemProfileRate = 0 // Nobody can read the heap profile, and its table takes a megabyte.
 	}
@@ -99,6 +102,22 @@ func setUpProcs(logger klog.Logger, env options.Environment, followCPULimit bool
 		runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), maxStartupProcs)) // GOMAXPROCS(0) only reads the value.
 	case followCPULimit:
 		logger.Info("GOMAXPROCS keeps its value from the environment", "GOMAXPROCS", runtime.GOMAXPROCS(0))
+	}
+}
+
+// setUpWatchDecoding turns off client-go's concurrent decoding, unless the environment sets that
+// feature gate. After a streaming list, it would start a goroutine for each later event of the watch,
+// which only costs CPU time on one processor.
+func setUpWatchDecoding(logger klog.Logger, env options.Environment) {
+	// A program that calls Main may have replaced client-go's gates with others, which it sets itself.
+	gates, canSet := clientfeatures.FeatureGates().(interface {
+		Set(feature clientfeatures.Feature, enabled bool) error
+	})
+	if !canSet || env.ConcurrentDecoding != "" {
+		return
+	}
+	if err := gates.Set(clientfeatures.WatchListClientConcurrentDecoding, false); err != nil {
+		logger.Info("Cannot turn off the concurrent decoding of watches", "reason", err.Error())
 	}
 }
 

@@ -88,6 +88,8 @@ var values = map[string]string{
 	"HTTP2_PING_TIMEOUT_SECONDS":      "52",
 	"KUBE_FEATURE_WatchListClient":    "false",
 
+	"KUBE_FEATURE_WatchListClientConcurrentDecoding": "1",
+
 	"OTEL_EXPORTER_OTLP_HEADERS":            "for=all",
 	"OTEL_EXPORTER_OTLP_TRACES_HEADERS":     "for=traces",
 	"OTEL_EXPORTER_OTLP_CERTIFICATE":        "/simulated/all.crt",

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
+	clientfeatures "k8s.io/client-go/features"
+	clientfeaturestesting "k8s.io/client-go/features/testing"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -191,12 +193,15 @@ func TestRuntimeFollowsTheOptions(t *testing.T) {
 	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	const before = 123
+	const concurrentDecoding = clientfeatures.WatchListClientConcurrentDecoding
 
 	for _, isChosen := range []bool{true, false} {
 		o := options.New(options.Environment{GOMAXPROCS: "1", GOMEMLIMIT: "1GiB", GOGC: when(isChosen, "123")})
+		o.Environment.ConcurrentDecoding = when(isChosen, "true")
 		o.HTTP.Pprof = isChosen
 		runtime.MemProfileRate = before
 		debug.SetGCPercent(before)
+		clientfeaturestesting.SetFeatureDuringTest(t, concurrentDecoding, true)
 		setUpRuntime(klog.Logger{}, o)
 
 		if keeps := runtime.MemProfileRate == before; keeps != isChosen {
@@ -204,6 +209,9 @@ func TestRuntimeFollowsTheOptions(t *testing.T) {
 		}
 		if keeps := debug.SetGCPercent(100) == before; keeps != isChosen {
 			t.Errorf("with GOGC=%s, the percentage stays: %t", o.Environment.GOGC, keeps)
+		}
+		if keeps := clientfeatures.FeatureGates().Enabled(concurrentDecoding); keeps != isChosen {
+			t.Errorf("with the value %q, concurrent decoding stays on: %t", o.Environment.ConcurrentDecoding, keeps)
 		}
 	}
 }

@@ -230,6 +230,7 @@ func wantedWiring(s setup) wiring {
 		"Pings.ReadIdleTimeout": s.get("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
 		"Pings.PingTimeout":     s.get("HTTP2_PING_TIMEOUT_SECONDS"),
 		"NoStreamingLists":      noStreaming,
+		"ConcurrentDecoding":    s.get("KUBE_FEATURE_WatchListClientConcurrentDecoding"),
 	}
 	w["process"] = fields{
 		// They stop in the reverse order.

@@ -37,6 +37,8 @@ type Environment struct {
 	// NoStreamingLists means that KUBE_FEATURE_WatchListClient is false. client-go has locked that
 	// feature gate, but some proxies still need it turned off.
 	NoStreamingLists bool
+	// ConcurrentDecoding is the value of KUBE_FEATURE_WatchListClientConcurrentDecoding.
+	ConcurrentDecoding string
 
 	// Only tracing uses these standard variables. The sidecar interprets them, and doesn't leave that
 	// to the OpenTelemetry SDK.
@@ -65,7 +67,8 @@ func ReadEnvironment(getenv func(string) string, accountDir string) Environment 
 			ReadIdleTimeout: getenv("HTTP2_READ_IDLE_TIMEOUT_SECONDS"),
 			PingTimeout:     getenv("HTTP2_PING_TIMEOUT_SECONDS"),
 		},
-		NoStreamingLists: isFalse(getenv("KUBE_FEATURE_WatchListClient")),
+		NoStreamingLists:   isFalse(getenv("KUBE_FEATURE_WatchListClient")),
+		ConcurrentDecoding: getenv("KUBE_FEATURE_WatchListClientConcurrentDecoding"),
 
 		otlpHeaders:     cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS"), getenv("OTEL_EXPORTER_OTLP_HEADERS")),
 		otlpCertificate: cmp.Or(getenv("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE"), getenv("OTEL_EXPORTER_OTLP_CERTIFICATE")),
