@@ -199,7 +199,7 @@ func TestParseRefuses(t *testing.T) {
 		"a flag of the old logger with one dash":  {[]string{"-logtostderr"}, []string{"-logtostderr", "--logging-format"}},
 		"a negative number of threads":            {[]string{"--worker-threads=-1"}, []string{"worker-threads", "-1"}},
 		"more threads than there can be":          {[]string{"--worker-threads=4294967296"}, []string{"worker-threads", "out of range"}},
-		"a duration without a unit":               {[]string{"--timeout=10"}, []string{"timeout", "missing unit"}},
+		"a duration without a unit":               {[]string{"--timeout=10"}, []string{"timeout", `a duration like "30s"`}},
 		"a gate that is no bool":                  {[]string{"--feature-gates=Topology=maybe"}, []string{"feature-gates", "Topology: maybe"}},
 		"a gate without a value":                  {[]string{"--feature-gates=Topology"}, []string{"feature-gates", "expect string=bool"}},
 		"a label without a colon":                 {[]string{"--leader-election-labels=a=b"}, []string{"leader-election-labels", "key:value"}},

@@ -152,10 +152,11 @@ func answersInCrowdedShop(t *testing.T, commands []string, socket string) (answe
 		go server.Serve(listener) //nolint:errcheck // It ends with an error when it is closed.
 		defer server.Close()
 		transport := &http.Transport{
-			DialContext:         listener.dial,
-			MaxIdleConnsPerHost: 32,
+			// A connection that is kept alive drains each closed body for 50 ms. A goroutine that waits for
+			// a mutex meanwhile would stop simulated time for good.
+			DisableKeepAlives: true,
+			DialContext:       listener.dial,
 		}
-		defer transport.CloseIdleConnections()
 
 		for _, line := range commands {
 			_, user, _ := strings.Cut(line, "--as=")

@@ -20,9 +20,9 @@ import (
 func TestOddTraceVariablesDoNotStopProvisioning(t *testing.T) {
 	t.Parallel()
 	for variable, wantLog := range map[string]string{
-		"OTEL_TRACES_SAMPLER=xray":          "OTEL_TRACES_SAMPLER must be",
-		"OTEL_RESOURCE_ATTRIBUTES=no-value": "read OTEL_RESOURCE_ATTRIBUTES",
-		"OTEL_BSP_MAX_QUEUE_SIZE=-1":        "OTEL_BSP_*",
+		"OTEL_TRACES_SAMPLER=xray":            "OTEL_TRACES_SAMPLER must be",
+		"OTEL_RESOURCE_ATTRIBUTES=no-value":   "read OTEL_RESOURCE_ATTRIBUTES",
+		"OTEL_BSP_MAX_QUEUE_SIZE=99999999999": "OTEL_BSP_*",
 	} {
 		t.Run(variable, func(t *testing.T) {
 			t.Parallel()

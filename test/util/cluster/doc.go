@@ -12,7 +12,7 @@
 //  2. cluster.go starts and stops the components, whose arguments are in components.go.
 //  3. binaries.go finds the programs, and pki.go and kubeconfig.go write their credentials.
 //  4. process.go runs each program, with the attributes of process_linux.go or process_other.go.
-//  5. crds.go installs the CRDs of data sources.
+//  5. crds.go installs the CRDs of data sources, and grants.go creates ReferenceGrants.
 //
 // The other files are tools for tests:
 //

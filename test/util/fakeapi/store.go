@@ -100,6 +100,7 @@ func (s *Store) remove(resource schema.GroupVersionResource, object Object) erro
 	if err := s.tracker.Delete(resource, object.GetNamespace(), object.GetName()); err != nil {
 		return err
 	}
+	s.writes[resource]++ // As in etcd, a deletion takes a version of its own.
 	s.notify(resource, object, true)
 	return nil
 }
