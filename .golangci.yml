@@ -312,6 +312,9 @@ linters:
       # Timers, informer stores and gRPC servers call back without the context of whoever set them up.
       - linters: [contextcheck]
         text: (Record->noteAndAllow|AddHandler->runGuarded|Serve->Serve\$1)
+      # Users still have PVs with these in-tree volume sources.
+      - linters: [staticcheck]
+        text: ^SA1019. \(k8s\.io/api/core/v1\.PersistentVolume(Source|Spec)\)\.(AWSElasticBlockStore|AzureFile|Cinder|FlexVolume|GCEPersistentDisk) is deprecated
       # gRPC dictates how many arguments an interceptor takes.
       - linters: [revive]
         path: ^pkg/(driver/(exchange|metrics|redact)|trace/calls)\.go$

@@ -42,8 +42,11 @@ in_api="^- (\./pkg/(app\.[^,:]+|process\.ServiceAccountDir|($types)(\.[[:alnum:]
 methods=$(git grep -E '^func \([a-z]+ [A-Z][[:alnum:]]*\) [A-Z]' "$baseline" -- pkg/{cluster,driver,provisioning,volume} |
   sed -E 's|^[^:]*:(pkg/[a-z]+)/[^:]*:func \([a-z]+ ([[:alnum:]]+)\) ([[:alnum:]]+).*|- ./\1.\2.\3: |')
 
+# grep exits with 1 if it selects no line, and with 2 after an error.
+incompatible=$(grep -E -e "$in_api" <<<"$report" | grep -v -F -e "$methods") || (($? == 1))
+
 status=0
-if incompatible=$(grep -E "$in_api" <<<"$report" | grep -v -F "$methods"); then
+if [[ -n $incompatible ]]; then
   echo "$incompatible"
   echo "this breaks programs that embed ${baseline:0:7}, see CONTRIBUTING.md"
   if grep -q 'old is comparable' <<<"$incompatible"; then

@@ -28,13 +28,13 @@ func (r *release) imageArchive(binaries []*binary) ([]byte, error) {
 			return nil, err
 		}
 		target := &v1.Platform{OS: b.platform.os, Architecture: b.platform.arch, Variant: b.platform.variant}
-		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: v1.Descriptor{Platform: target}})
+		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Platform: target})
 	}
 	names := map[string]string{
 		oci.AnnotationRefName:      r.version,
 		"io.containerd.image.name": "localhost/" + program + ":" + r.version,
 	}
-	entry := mutate.IndexAddendum{Add: index, Descriptor: v1.Descriptor{Annotations: names}}
+	entry := mutate.IndexAddendum{Add: index, Annotations: names}
 
 	dir, err := os.MkdirTemp("", "release-")
 	if err != nil {

@@ -33,8 +33,6 @@ func fitMessage(message string) string {
 
 // withoutLastSentence drops the last sentence of a passage, which introduces the command after it.
 func withoutLastSentence(passage string) string {
-	if end := strings.LastIndex(passage, ". "); end >= 0 {
-		return passage[:end]
-	}
-	return passage
+	earlier, _, _ := strings.CutLast(passage, ". ")
+	return earlier
 }

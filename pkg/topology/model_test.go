@@ -182,8 +182,8 @@ func naiveRequire(r Request, nodes []naiveNode) (requisite, preferred []map[stri
 // naiveSpread is for names that are not empty.
 func naiveSpread(name string, n int) int {
 	hashed, ordinal := name, uint64(0)
-	if i := strings.LastIndex(name, "-"); i >= 0 {
-		digits, number := name[i+1:], uint64(0)
+	if prefix, digits, found := strings.CutLast(name, "-"); found {
+		number := uint64(0)
 		ok := digits != ""
 		for _, c := range digits {
 			if c < '0' || c > '9' || number >= 1<<32 {
@@ -194,7 +194,7 @@ func naiveSpread(name string, n int) int {
 		}
 		if ok && number < 1<<32 {
 			ordinal = number
-			parts := strings.Split(name[:i], "-")
+			parts := strings.Split(prefix, "-")
 			hashed = parts[len(parts)-1]
 		}
 	}

@@ -38,11 +38,10 @@ func (p *play) scrape() (string, error) {
 func selectSeries(text string, names []string) []string {
 	var lines []string
 	for line := range strings.SplitSeq(text, "\n") {
-		space := strings.LastIndexByte(line, ' ')
-		if space < 0 {
+		series, value, found := strings.CutLast(line, " ")
+		if !found {
 			continue
 		}
-		series, value := line[:space], line[space+1:]
 		name, _, _ := strings.Cut(series, "{")
 		isCounter := strings.HasSuffix(name, "_total") || strings.HasSuffix(name, "_count")
 		switch {

@@ -96,13 +96,7 @@ func newCaches(
 	case o.Node.Enabled:
 		index = segments.NewFixed(o.NodeName(), identity.Node.GetAccessibleTopology()).ReadLabelsWith(clients.Metadata)
 	case settings.Capabilities.Topology, o.Capacity.Enabled:
-		index, err = segments.New(segments.Config{
-			Driver:           identity.Name,
-			Client:           clients.Core,
-			Metadata:         clients.Metadata,
-			NoStreamingLists: clients.NoStreamingLists,
-		})
-		if err != nil {
+		if index, err = segments.New(topologyConfig(clients, identity.Name)); err != nil {
 			return nil, err
 		}
 		informers.Require("nodes and csinodes.storage.k8s.io", index.HasSynced, index.LastError)
@@ -162,6 +156,15 @@ func informersConfig(
 		c.Grants = clients.Grants
 	}
 	return c
+}
+
+func topologyConfig(clients *cluster.Clients, driverName string) segments.Config {
+	return segments.Config{
+		Driver:           driverName,
+		Client:           clients.Core,
+		Metadata:         clients.Metadata,
+		NoStreamingLists: clients.NoStreamingLists,
+	}
 }
 
 // Run fills the caches and keeps them current until ctx ends.
