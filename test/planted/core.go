@@ -86,7 +86,7 @@ var featureFaults = []coreFault{
 	{"OrphansOnlyReported", window("OrphanIsDeleted"), judge, "case l.Kind == Unusable &&", "case $ON: return KeepOlder; $ANCHOR"},
 	{
 		"OwnClaimStaysPending", window("OwnClaimIsBound"), undo,
-		"Name: name}", "Name: name, Annotations: map[bool]map[string]string{true: {storagehelpers.AnnBindCompleted: name}}[$ON]}",
+		"Name:       name,", "$ANCHOR Annotations: map[bool]map[string]string{true: {storagehelpers.AnnBindCompleted: name}}[$ON],",
 	},
 	{
 		"AttachedPVLeftToTwin", window("AttachedTwinStays"), guardTable + "/guards.go",
@@ -263,7 +263,7 @@ var featureFaults = []coreFault{
 	},
 	{
 		"ClaimNamespaceIgnored", only("pkg/cluster", "TestPVsOfAClaimNameAreInItsNamespace"),
-		"pkg/cluster/pending.go", "find(i.pvs, pvsByClaimName, claim.String(), asPV)",
+		"pkg/cluster/pending.go", "i.pvs.find(pvsByClaimName, claim.String(), asPV)",
 		`map[bool][]*corev1.PersistentVolume{false: $ANCHOR, true: i.FindPVs(func(pv *corev1.PersistentVolume) bool {
 			return pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.Name == claim.Name
 		})}[$ON]`,
