@@ -91,6 +91,18 @@ func TestRequestsWithOtherLabels(t *testing.T) {
 	}
 }
 
+// The source is on one node, whose zone has other racks too.
+func TestClonePrefersTheRackOfItsSourceToTheZone(t *testing.T) {
+	t.Parallel()
+	w := start(t,
+		[]*metav1.PartialObjectMetadata{node("n1", "zone=a,host=1"), node("n2", "zone=b,rack=k,host=2")},
+		[]*storagev1.CSINode{csiNode("n1", "zone"), csiNode("n2", "zone rack")})
+	for _, claim := range []string{"data-web-0", "data-web-1", "data-web-2"} { // Each rotates the terms differently.
+		wantRequirement(t, w.Index, topology.Request{ClaimName: claim, Immediate: true, Near: at("host=2")},
+			"{zone=a} {zone=b} {rack=k,zone=b} / {rack=k,zone=b} {zone=b} {zone=a}")
+	}
+}
+
 func TestOwnLabelsAreReadOnlyIfNeeded(t *testing.T) {
 	t.Parallel()
 	client := metadatafake.NewSimpleMetadataClient(scheme(t), node("n1", "zone=other,std=A"))

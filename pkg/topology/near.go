@@ -73,21 +73,23 @@ func affinityMatcher(affinity *corev1.VolumeNodeAffinity, node string) func(labe
 // be nil.
 func nearFirst(terms []*csi.Topology, affinity *corev1.VolumeNodeAffinity, nodeLabels func() []Segment) []*csi.Topology {
 	reaches := affinityMatcher(affinity, "")
-	if sorted, found := toFront(terms, reaches); found || nodeLabels == nil {
+	if sorted, count := toFront(terms, reaches); count > 0 || nodeLabels == nil {
 		return sorted
 	}
 
 	// No term matches, perhaps because the affinity has keys that the terms lack. So find the nodes
 	// that can access the volume, and prefer the terms that those nodes belong to.
 	nearNodes := slices.DeleteFunc(nodeLabels(), func(node Segment) bool { return !reaches(node.Map()) })
-	sorted, _ := toFront(terms, func(term map[string]string) bool {
+	sorted, count := toFront(terms, func(term map[string]string) bool {
 		return slices.ContainsFunc(nearNodes, SegmentOf(term).In)
 	})
+	// A node can belong to several terms, such as its zone and its rack. The narrowest is the nearest.
+	slices.SortStableFunc(sorted[:count], func(a, b *csi.Topology) int { return len(b.GetSegments()) - len(a.GetSegments()) })
 	return sorted
 }
 
-// toFront returns a copy with the selected terms first, in stable order, and whether there are any.
-func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) (sorted []*csi.Topology, found bool) {
+// toFront returns a copy with the selected terms first, in stable order, and their number.
+func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) (sorted []*csi.Topology, count int) {
 	sorted = make([]*csi.Topology, 0, len(terms))
 	var rest []*csi.Topology
 	for _, term := range terms {
@@ -97,5 +99,5 @@ func toFront(terms []*csi.Topology, selected func(term map[string]string) bool) 
 			rest = append(rest, term)
 		}
 	}
-	return append(sorted, rest...), len(sorted) > 0
+	return append(sorted, rest...), len(sorted)
 }
