@@ -43,7 +43,8 @@ methods=$(git grep -E '^func \([a-z]+ [A-Z][[:alnum:]]*\) [A-Z]' "$baseline" -- 
   sed -E 's|^[^:]*:(pkg/[a-z]+)/[^:]*:func \([a-z]+ ([[:alnum:]]+)\) ([[:alnum:]]+).*|- ./\1.\2.\3: |')
 
 # grep exits with 1 if it selects no line, and with 2 after an error.
-incompatible=$(grep -E -e "$in_api" <<<"$report" | grep -v -F -e "$methods") || (($? == 1))
+filter() { grep "$@" || (($? == 1)); }
+incompatible=$(filter -E -e "$in_api" <<<"$report" | filter -v -F -e "$methods")
 
 status=0
 if [[ -n $incompatible ]]; then

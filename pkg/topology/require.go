@@ -32,8 +32,8 @@ type Request struct {
 
 	// Strict makes the segment of the selected node the only term (--strict-topology).
 	Strict bool
-	// Immediate makes all segments of the cluster the terms of a claim that has neither a selected
-	// node nor allowedTopologies (--immediate-topology).
+	// Immediate makes Facts.Terms, which cover the whole cluster, the terms of a claim that has neither
+	// a selected node nor allowedTopologies (--immediate-topology).
 	Immediate bool
 	// KeepNodeTopology (--keep-node-topology) applies to claims with a selected node. The terms are
 	// then the cluster's segments that satisfy allowedTopologies, rather than allowedTopologies

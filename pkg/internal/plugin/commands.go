@@ -1,5 +1,4 @@
-// Package plugin lists the commands of the kubectl plugin. Its subpackages implement the commands
-// that aren't public API.
+// Package plugin lists the commands of the kubectl plugin. Its subpackages implement most of them.
 package plugin
 
 import (
