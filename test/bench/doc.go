@@ -15,6 +15,7 @@
 //  1. main.go reads the flags. sweep.go runs the growing sizes, and waits.go the scenarios of -waits.
 //  2. world.go starts the control plane, which own.go and copies.go fill with objects.
 //  3. turns.go lets the compared programs take turns. stage.go is one turn, and subject.go its program.
+//     pagecache.go first puts their executables into the same state.
 //  4. measure.go measures the cost of a volume.
 //  5. report.go writes the tables and the JSON file, and plot.go the plot.
 //

@@ -94,6 +94,11 @@ func (b *bench) run(ctx context.Context) error {
 	if err := os.MkdirAll(b.out, 0o750); err != nil {
 		return err
 	}
+	if b.against != "" {
+		if err := errors.Join(evictFromPageCache(ctx, b.binary), evictFromPageCache(ctx, b.against)); err != nil {
+			return err
+		}
+	}
 	rows, err := b.measureAll(ctx)
 	if err != nil {
 		return err
