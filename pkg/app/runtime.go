@@ -106,8 +106,8 @@ func setUpProcs(logger klog.Logger, env options.Environment, followCPULimit bool
 }
 
 // setUpWatchDecoding turns off client-go's concurrent decoding, unless the environment sets that
-// feature gate. After a streaming list, it would start a goroutine for each later event of the watch,
-// which only costs CPU time on one processor.
+// feature gate. It would start a goroutine for each object of a streaming list, and for each later
+// event of that watch. That costs CPU time, and gains nothing on the few processors that we use.
 func setUpWatchDecoding(logger klog.Logger, env options.Environment) {
 	// A program that calls Main may have replaced client-go's gates with others, which it sets itself.
 	gates, canSet := clientfeatures.FeatureGates().(interface {
