@@ -43,6 +43,7 @@ func install(t *testing.T, podSecurity string, edits ...string) *installation {
 	shell := manual.NewWorkstation(t, world)
 	shell.Values["NAMESPACE"], shell.Values["NAME"] = installed, installed
 	shell.Values["CLAIM_NAMESPACE"], shell.Values["CLAIM"] = world.Namespace, "data"
+	shell.Values["DIRECTORY"] = "deploy/install"
 
 	edit := func(file string, pairs ...string) {
 		text := string(deploy.ReadFile(t, "install", file))

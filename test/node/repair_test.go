@@ -45,7 +45,7 @@ func (s *environment) requireAttachments(t *testing.T) {
 	}, 200*time.Millisecond)
 }
 
-// A volume that attaches gets a new PersistentVolume. Any other needs only Retain.
+// A volume gets a new PersistentVolume even if it is never attached, or the old one would go with its PVC.
 func TestStatefulSetSurvivesTheDeletionOfItsPV(t *testing.T) {
 	for _, attaches := range []bool{true, false} {
 		t.Run(fmt.Sprint("attachRequired=", attaches), func(t *testing.T) {
@@ -53,12 +53,12 @@ func TestStatefulSetSurvivesTheDeletionOfItsPV(t *testing.T) {
 			if attaches {
 				driver.requireAttachments(t)
 			}
-			followAdviceForDeletedPV(t, driver.withNewNamespace(t), attaches)
+			followAdviceForDeletedPV(t, driver.withNewNamespace(t))
 		})
 	}
 }
 
-func followAdviceForDeletedPV(t *testing.T, s *environment, wantNewPV bool) {
+func followAdviceForDeletedPV(t *testing.T, s *environment) {
 	const pod, claim = "set-0", "data-set-0"
 	ws := manual.NewWorkstation(t, s.World)
 	kubectl := func(arguments string) string { return ws.Run("kubectl -n " + s.Namespace + " " + arguments) }
@@ -70,8 +70,8 @@ func followAdviceForDeletedPV(t *testing.T, s *environment, wantNewPV bool) {
 	ws.Obey("kubectl csi-provisioner explain sts/set -n " + s.Namespace)
 
 	_, pv := s.Bound(t, claim)
-	if isNew := pv.UID != old.UID; isNew != wantNewPV {
-		t.Fatalf("the PersistentVolume was recreated: %t, want %t", isNew, wantNewPV)
+	if pv.UID == old.UID {
+		t.Fatal("the PersistentVolume was not recreated")
 	}
 	kubectl("exec " + pod + " -- sh -c 'echo repaired >> /data/file'")
 	if log := kubectl("logs " + pod); strings.TrimSpace(log) != "written" {
