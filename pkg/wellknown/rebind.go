@@ -12,3 +12,7 @@ const AnnRebindCopiedFor = "provisioner.storage.kubernetes.io/rebind-copied-for"
 // AnnDeletionBegun on a PV is the UID in its claimRef, recorded before DeleteVolume is called.
 // While claimRef has this UID, the data may be gone, so no PVC gets the volume back.
 const AnnDeletionBegun = "provisioner.storage.kubernetes.io/deletion-begun"
+
+// AnnDeletionSent on a PV is the time of its last DeleteVolume call, in RFC 3339. The driver may still
+// be working on that call after a restart, so a new PVC that would get the same data waits.
+const AnnDeletionSent = "provisioner.storage.kubernetes.io/deletion-sent"

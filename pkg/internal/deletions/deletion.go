@@ -22,12 +22,13 @@ type deletion struct {
 // phase says what the driver may still be doing about the calls that have ended. The table has all
 // changes of the phase. Missed, Idle and Forget are methods of Tracker. An unsent call changes nothing.
 //
-//	Event                       From                    To
-//	a call succeeds             any                     finished
-//	a call gets no answer       any                     repeating, or settling without a PV
-//	a call fails otherwise      inherited or repeating  settling
-//	Missed, Idle or Forget      repeating               settling
-//	Idle or Forget              inherited               finished
+//	Event                   From                             To
+//	a call succeeds         any                              finished
+//	a call gets no answer   any                              repeating, or settling without a PV
+//	a call fails otherwise  inherited, stamped or repeating  settling
+//	Inherit                 finished or inherited            stamped
+//	Missed, Idle or Forget  repeating                        settling
+//	Idle or Forget          inherited                        finished
 type phase int
 
 const (
@@ -35,6 +36,9 @@ const (
 	finished phase = iota
 	// inherited means that an earlier process may have made a call. Claims wait until that has settled.
 	inherited
+	// stamped is like inherited, for a call that is known to have been sent. It counts for longer, and
+	// whatever becomes of the PV.
+	stamped
 	// repeating means that a call got no answer, and that the deleter will repeat it. Claims wait for the
 	// repeat even after settlesAt, because a backoff or a slow API server can delay it that long.
 	repeating
@@ -42,8 +46,18 @@ const (
 	settling
 )
 
+// inherit records the call of an earlier process. An unanswered call of this process is later, and so
+// settles later too.
+func (d *deletion) inherit(settlesAt time.Time) {
+	if d.phase == finished || d.phase == inherited || d.phase == stamped {
+		d.phase = stamped
+		d.settlesAt = settlesAt
+	}
+}
+
 // callEnded records the result of a call that was sent. settlesAt applies if the call got no answer.
-func (d *deletion) callEnded(err error, settlesAt time.Time) {
+// inheritedUntil is when a call of an earlier process settles if nothing is known about it.
+func (d *deletion) callEnded(err error, settlesAt, inheritedUntil time.Time) {
 	switch {
 	case err == nil:
 		d.phase = finished
@@ -53,6 +67,11 @@ func (d *deletion) callEnded(err error, settlesAt time.Time) {
 		if d.volume.PV == nil { // This is the provisioner's cleanup, which may never repeat the call.
 			d.phase = settling
 		}
+	case d.phase == stamped && inheritedUntil.Before(d.settlesAt):
+		// The earlier call has probably failed in the same way. Each attempt writes a new stamp, so in a
+		// crash loop the longer wait would never end.
+		d.settlesAt = inheritedUntil
+		d.phase = settling
 	case d.phase != finished: // The error says nothing about an earlier call.
 		d.phase = settling
 	}

@@ -16,8 +16,14 @@ const (
 	// timeoutsToSettle is the number of timeouts after which a call that got no response has settled,
 	// which means that the driver is assumed to have finished it. CreateVolume calls follow the same rule.
 	timeoutsToSettle = 3
-	defaultTimeout   = 10 * time.Second
-	maxTimeout       = time.Minute
+	// timeoutsToHold replaces timeoutsToSettle for a call that is known to have been sent. Erasing many
+	// files takes long, and waiting too briefly loses the files of the next PVC.
+	timeoutsToHold = 18
+	// MaxHold is the longest time for which a call that nobody has confirmed holds a PVC back.
+	MaxHold = 3 * time.Minute
+
+	defaultTimeout = 10 * time.Second
+	maxTimeout     = time.Minute
 )
 
 type (
@@ -45,6 +51,8 @@ type Tracker struct {
 	notInherited map[pvUID]bool
 	// erased has the PVs in notInherited whose volume this process has deleted.
 	erased map[pvUID]bool
+	// stamps has the time of the latest call that Inherit must ignore.
+	stamps map[pvOrClaimUID]time.Time
 
 	// waiters are the claims that wait for a deletion.
 	waiters map[claimUID]waiter
@@ -85,6 +93,36 @@ func (t *Tracker) Spacing() time.Duration { return min(cmp.Or(t.Timeout, default
 
 func (t *Tracker) settledAfter(call time.Time) time.Time {
 	return call.Add(timeoutsToSettle * t.Spacing())
+}
+
+func (t *Tracker) heldAfter(call time.Time) time.Time {
+	return call.Add(min(timeoutsToHold*t.Spacing(), MaxHold))
+}
+
+// Inherit records that an earlier process has sent a DeleteVolume call for v at sentAt, as the stamp on
+// a PV or the record of a cleanup shows. PVCs that would get the same data then wait, until a repeat of
+// the call succeeds or the call has settled. Inherit ignores a call that it already knows.
+func (t *Tracker) Inherit(uid pvOrClaimUID, v provisioning.Volume, sentAt time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// The call has ended with its deadline, or with its process. The second bound also limits the wait
+	// if the other process's clock was ahead.
+	ended := sentAt.Add(cmp.Or(t.Timeout, defaultTimeout))
+	if t.startedAt.Before(ended) {
+		ended = t.startedAt
+	}
+	settlesAt := t.heldAfter(ended)
+	if !time.Now().Before(settlesAt) || !sentAt.After(t.stamps[uid]) || t.erased[uid] {
+		return
+	}
+	put(&t.stamps, uid, sentAt)
+
+	d := t.deletions[uid]
+	if d == nil {
+		d = &deletion{volume: v}
+		t.add(uid, d)
+	}
+	d.inherit(settlesAt)
 }
 
 // MayInherit reports whether the driver may still be working on a call of an earlier process.
@@ -148,7 +186,7 @@ func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
 		for _, c := range t.creations {
 			c.overlapped = append(c.overlapped, d.volume.Handle)
 		}
-		d.callEnded(err, t.settledAfter(time.Now()))
+		d.callEnded(err, t.settledAfter(time.Now()), t.settledAfter(t.startedAt))
 		if err == nil && d.volume.PV != nil {
 			put(&t.notInherited, uid, true)
 			put(&t.erased, uid, true)
@@ -190,6 +228,7 @@ func (t *Tracker) Forget(uid pvOrClaimUID) {
 	defer t.mu.Unlock()
 	delete(t.notInherited, uid)
 	delete(t.erased, uid)
+	delete(t.stamps, uid)
 	delete(t.waiters, uid)
 
 	// A deletion may settle after it was forgotten, and only this scan drops it then. Thousands of
