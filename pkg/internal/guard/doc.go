@@ -25,4 +25,5 @@
 //   - orphan.go decides whether it may repeat the request of a claim that no longer needs its volume.
 //   - report.go decides whether and how a volume that stays is reported.
 //   - backlog.go tells which delayed volumes put load on kube-controller-manager.
+//   - owndirectory.go tells whether another PVC can get the directory of a volume.
 package guard
