@@ -85,7 +85,7 @@ func TestNFSVolumesThatKeepNothing(t *testing.T) {
 		configure func(*kit.Setup)
 		pv        *fixture.PVBuilder
 	}{
-		"without a delay":        {nil, staticNFS("look")},
+		"in a reused directory":  {nil, staticNFS("look")},
 		"in node deployment":     {onNode, staticNFS("look")},
 		"the whole export":       {delayOfADay, staticNFS("look").NFS("nas", "/export")},
 		"of another provisioner": {delayOfADay, provisioned.NFS("nas", "/export/team")},
@@ -114,5 +114,99 @@ func TestStaticNFSVolumeThatOnlyTheListShowsKeepsTheDirectory(t *testing.T) {
 		w.start()
 		w.pass(day + time.Minute)
 		w.wantCalls(0)
+	})
+}
+
+// inOwnDirectory returns a released PersistentVolume whose directory is named after it.
+func inOwnDirectory() *corev1.PersistentVolume {
+	pv := released("pv").Class("nfs").Handle("nas#export#pv#").Obj()
+	pv.Spec.CSI.VolumeAttributes = map[string]string{"server": "nas", "share": "/export", "subdir": "pv"}
+	return pv
+}
+
+func TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay(t *testing.T) {
+	t.Parallel()
+	const (
+		retain, remove        = corev1.PersistentVolumeReclaimRetain, corev1.PersistentVolumeReclaimDelete
+		kept, waiting, erased = "kept", "waiting", "erased"
+	)
+	for _, tc := range []struct {
+		policy corev1.PersistentVolumeReclaimPolicy
+		phase  corev1.PersistentVolumePhase
+		want   string
+	}{
+		{retain, corev1.VolumeAvailable, kept},
+		{retain, corev1.VolumeBound, kept},
+		{retain, corev1.VolumeReleased, kept},
+		{retain, corev1.VolumeFailed, kept},
+		{remove, corev1.VolumeAvailable, waiting},
+		{remove, corev1.VolumeBound, waiting},
+		{remove, corev1.VolumeReleased, erased},
+		{remove, corev1.VolumeFailed, erased},
+	} {
+		t.Run(fmt.Sprint(tc.policy, " ", tc.phase), func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				static := staticNFS("look").NFS("nas", "/export/pv").Policy(tc.policy).Phase(tc.phase)
+				w.add(inOwnDirectory(), static.Obj())
+				w.start()
+				w.pass(time.Hour)
+				w.wantPV("pv", tc.want == waiting)
+
+				switch tc.want {
+				case erased:
+					w.wantCallsAt(0)
+				case kept:
+					w.wantCalls(0)
+					w.wantEvents(1, "Warning VolumeKept", "PersistentVolume look")
+				case waiting:
+					w.wantCalls(0)
+					w.wantEvents(1, "Warning VolumeFailedDelete", "PersistentVolume look")
+					w.update(static.Phase(corev1.VolumeFailed).Obj())
+					w.pass(pollInterval)
+					w.wantCalls(1)
+				}
+			})
+		})
+	}
+}
+
+func TestStaticNFSVolumesThatKeepNoDirectoryWithoutADelay(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*world, *corev1.PersistentVolume){
+		"the class reuses directories": func(w *world, _ *corev1.PersistentVolume) {
+			w.add(fixture.Class("nfs").Parameters(map[string]string{"server": "nas", "subDir": "${pvc.metadata.name}"}).Obj())
+		},
+		"the driver leaves the directory alone": func(_ *world, pv *corev1.PersistentVolume) {
+			pv.Spec.CSI.VolumeHandle = "nas#export#pv##retain"
+			pv.Spec.CSI.VolumeAttributes["onDelete"] = "retain"
+		},
+		"in node deployment": func(w *world, _ *corev1.PersistentVolume) {
+			w.configure = func(s *kit.Setup) { s.Node = &kit.Node{Name: "here"} }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				pv := inOwnDirectory()
+				change(w, pv)
+				w.add(pv, staticNFS("look").NFS("nas", "/export/pv").Obj())
+				w.start()
+				w.pass(time.Minute)
+				w.wantCallsAt(0)
+			})
+		})
+	}
+}
+
+func TestStaticNFSVolumeDoesNotEndTheDelayOfAnOwnDirectory(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.configure = delayOfADay
+		w.add(inOwnDirectory(), staticNFS("look").NFS("nas", "/export/pv").Obj())
+		w.start()
+		w.pass(time.Hour)
+		w.wantPV("pv", true)
+
+		w.remove("look")
+		w.pass(day)
+		w.wantCallsAt(day)
 	})
 }

@@ -20,7 +20,7 @@ const (
 	// NamedVolume is CubeFS. DeleteVolume erases the volume that the PersistentVolume's attributes name.
 	NamedVolume
 	// StaticNFS is a hand-written PersistentVolume with an nfs source. It belongs to no driver, but
-	// administrators use one to mount the directory of a FileServer volume that waits for its delay.
+	// administrators use one to mount the directory of a FileServer volume.
 	StaticNFS
 )
 
@@ -44,11 +44,9 @@ type Directory struct {
 	// Confirmed reports that the volume handle agrees with Archives or Retains. Those two come from
 	// a volume attribute, but DeleteVolume gets only the handle.
 	Confirmed bool
-	// AfterDelay reports that the volume is about to be deleted at the end of a delete delay. Only
-	// then does a StaticNFS volume with the same path count. During the delay, the usual Retain
-	// policy of that volume would end the delay. Without a delay, a forgotten StaticNFS volume would
-	// keep the old files for a recreated PVC.
-	AfterDelay bool
+	// SeeksStaticNFS reports that a StaticNFS volume with the same path counts as having the
+	// directory. Package guard decides when that is the case.
+	SeeksStaticNFS bool
 }
 
 // Keeps ranks how much of the directory DeleteVolume leaves: nothing, an archive, or the directory
@@ -80,7 +78,7 @@ func matches(a, b string) bool { return a == b || a == "" || b == "" }
 // MayErase reports whether DeleteVolume for a volume in d may erase the other directory. That includes
 // the same path on another file server or under another Secret, which may lead to the same host.
 func (d Directory) MayErase(other Directory) bool {
-	if other.Family == StaticNFS && d.AfterDelay {
+	if other.Family == StaticNFS && d.SeeksStaticNFS {
 		other.Family = FileServer
 	}
 	hostIsAddress := d.Family == FileServer || d.Family == NamedVolume

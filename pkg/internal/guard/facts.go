@@ -69,7 +69,7 @@ func (f *Facts) HadDelay() bool {
 
 func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
 
-// Sought returns the volume with which to search for twins. Some twins count only after a delete delay.
+// Sought returns the volume with which to search for twins. Some twins count only for some volumes.
 func (f *Facts) Sought() provisioning.Volume {
 	v := f.Volume
 	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() {
@@ -77,10 +77,19 @@ func (f *Facts) Sought() provisioning.Volume {
 		v.Directory = directory.Directory{}
 	}
 	if v.Directory.Family == directory.FileServer {
-		// A hand-written NFS PV counts as a twin only once a delay has ended.
-		v.Directory.AfterDelay = !f.isInDelay() && f.HadDelay()
+		v.Directory.SeeksStaticNFS = f.heedsStaticNFS()
 	}
 	return v
+}
+
+// heedsStaticNFS reports whether a hand-written NFS PV with the volume's path is a twin.
+func (f *Facts) heedsStaticNFS() bool {
+	if f.isInDelay() { // The usual Retain policy of such a PV would end the delay.
+		return false
+	}
+	// If the class reuses directories, a forgotten PV would keep the old files for a recreated PVC.
+	isLeftAlone := f.Volume.Directory.Retains && f.Volume.Directory.Confirmed
+	return f.HadDelay() || (HasOwnDirectory(f.Volume) && !isLeftAlone)
 }
 
 // VolumeOf returns the volume of pv. class is the StorageClass that pv names, or nil if there is none.

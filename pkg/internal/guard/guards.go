@@ -92,7 +92,7 @@ var guards = slices.Concat(
 			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: directoryUnshared,
 		},
 		{
-			kind: "NoDoubtfulTwin", statement: "it has had no delete delay, or no other volume may have its directory",
+			kind: "NoDoubtfulTwin", statement: "no volume that may have its directory holds it",
 			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: noDoubtfulTwin,
 			annotations: []string{wellknown.AnnDirectory},
 		},

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -37,8 +38,11 @@ func NewTwin(f Facts) *Twin {
 // HasGivenUp reports whether a PV is about to vanish, and will neither use nor delete its directory.
 func HasGivenUp(pv *corev1.PersistentVolume) bool {
 	hasDeletePolicy := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-	released := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
-	return hasDeletePolicy && released && volume.DeletedWithoutVolume(pv)
+	return hasDeletePolicy && isReleased(pv) && volume.DeletedWithoutVolume(pv)
+}
+
+func isReleased(pv *corev1.PersistentVolume) bool {
+	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
 }
 
 // Retains reports whether the reclaim policy of pv is Retain.
@@ -214,12 +218,21 @@ func (f *Facts) mayTakeOver(twin *Twin) bool {
 	return !twin.isDeletable() || compareDeletionOrder(twin.Volume, f.Volume) > 0
 }
 
-// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. These twins block
-// only a volume that has had a delete delay. They don't block a volume without a delay, because
-// external-provisioner would delete that volume just as soon.
+// isWantedStaticNFS reports whether the twin is a hand-written NFS PV whose files somebody may want.
+// Kubernetes can't delete such a PV, so a released one would block a deletion forever.
+func (t *Twin) isWantedStaticNFS() bool {
+	return t.Directory.Family == directory.StaticNFS && (t.retains() || !isReleased(t.PV))
+}
+
+// noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. All of them block a
+// volume that has had a delete delay. Without a delay, external-provisioner would delete the volume
+// just as soon, so only a hand-written NFS PV does, which somebody has pointed at this very volume.
 func noDoubtfulTwin(f *Facts) Verdict {
 	twin := f.longestStaying(doubtful, func(twin *Twin) bool { return !twin.isDeletable() && !twin.vanishing })
-	if twin == nil || !f.HadDelay() {
+	if twin != nil && !f.HadDelay() {
+		twin = f.longestStaying(doubtful, (*Twin).isWantedStaticNFS)
+	}
+	if twin == nil {
 		return Verdict{}
 	}
 
