@@ -98,7 +98,7 @@ func (c *Config) withTakeover(op Operation, lease *coordinationv1.Lease, now tim
 
 	status, hasStatus := readStatus(lease, op.Claim.UID)
 	samePod := c.SamePod != nil && c.SamePod(cmp.Or(holderOf(lease), status.LeftBy))
-	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now}
+	op.Takeover = provisioning.Takeover{At: now, OtherPod: !samePod, CutOffAt: now, Versions: status.Versions}
 	switch {
 	case status.CutOff:
 		// A call was cut off, or its result wasn't saved. The time is unknown, so assume the latest
@@ -134,6 +134,7 @@ func (n names) decodeWith(reader Reader, lease *coordinationv1.Lease) (Operation
 	status, _ := readStatus(lease, op.Claim.UID)
 	op.ClassDigest = status.ClassDigest
 	op.Progress = status.Progress
+	op.Cleanup = status.Cleanup
 	return op, nil
 }
 

@@ -46,10 +46,13 @@ type operationStatus struct {
 	provisioning.Progress
 	// LeftBy is the last holder, if it released the Lease during a graceful shutdown.
 	LeftBy string `json:"leftBy,omitempty"`
+	// Versions are set only in the content of a request; see versions.go.
+	Versions provisioning.Versions `json:"versions,omitzero"`
+	Cleanup  Cleanup               `json:"cleanup,omitzero"`
 }
 
 func statusOf(op *Operation) operationStatus {
-	return operationStatus{Claim: op.Claim.UID, ClassDigest: op.ClassDigest, Progress: op.Progress}
+	return operationStatus{Claim: op.Claim.UID, ClassDigest: op.ClassDigest, Progress: op.Progress, Cleanup: op.Cleanup}
 }
 
 // readStatus returns the status of the claim's operation, or a default and false if there is none.

@@ -217,6 +217,9 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 			s.callbacks = append(s.callbacks, func() { s.cfg.Listener.Reported(lease, err) })
 		}
 	case leaseHeld, leaseAbandoned:
+		if op := other.op; op != nil && op.Cleanup.Handle != "" {
+			s.callbacks = append(s.callbacks, func() { s.cfg.Listener.CleanupFound(*op) })
+		}
 		// If the volume has a PersistentVolume, its record can be cleared. The exception is an
 		// abandoned record that the first search finds. That record is passed to the listener,
 		// because it may have to delay the deletion of the volume.
@@ -228,9 +231,9 @@ func (s *Store) observe(logger klog.Logger, slot *slot, lease *coordinationv1.Le
 }
 
 // clearForeignRecord starts to clear the record of another process, unless the record still delays
-// a deletion. The caller must hold mu.
+// a deletion, or has a cleanup that may be running. The caller must hold mu.
 func (s *Store) clearForeignRecord(slot *slot) {
-	if time.Now().Before(slot.foreign.op.Progress.EndsAt) {
+	if op := slot.foreign.op; time.Now().Before(later(op.Progress.EndsAt, op.Cleanup.keepUntil())) {
 		return
 	}
 	slot.possibleRecords = []recordSummary{summaryOf(slot.foreign.op)}
@@ -265,6 +268,8 @@ func (s *Store) adopt(slot *slot) {
 	e.content = content{operation: text, status: statusOf(&op)}
 	// stored lacks the status, so the Lease is written again, which makes this process its holder.
 	e.stored = content{operation: text}
+	e.versions = op.Takeover.Versions
+	e.keepsVersions = true
 
 	slot.entry = e
 	slot.foreign = nil

@@ -22,6 +22,7 @@
 //   - operation.go declares the Operation, and converts it from and to a plan.
 //   - codec.go is its JSON format, and encoding.go avoids encoding an unchanged operation again.
 //   - content.go writes and reads the annotations, including the status.
+//   - versions.go adds the versions of the caches to each write, and cleanup.go a running DeleteVolume.
 //   - names.go has the names and labels of the Leases.
 //
 // # The records of other processes

@@ -84,6 +84,8 @@ type Operation struct {
 	ClassDigest string `json:"-"`
 	// Progress is what has happened to the operation so far. It is stored in the same annotation.
 	Progress provisioning.Progress `json:"-"`
+	// Cleanup is stored in the same annotation, but only by Store.SetCleanup.
+	Cleanup Cleanup `json:"-"`
 	// Takeover describes the previous holder. It is set in the argument of Listener.Recovered.
 	Takeover provisioning.Takeover `json:"-"`
 }

@@ -26,6 +26,8 @@ type Listener interface {
 	// Recovered is called for an operation that another process began and that this process must
 	// finish. The operation's state is Recovered until End is called.
 	Recovered(op Operation)
+	// CleanupFound is called whenever a record with a Cleanup is read, even if its holder may be alive.
+	CleanupFound(op Operation)
 	// Reported is called once for each Lease with an abandoned operation that can't be replayed.
 	Reported(lease *coordinationv1.Lease, reason error)
 }
@@ -54,6 +56,9 @@ type Config struct {
 	// SamePod reports whether the holder is an earlier process of this pod, which has certainly
 	// ended. If it is nil, no holder counts as such a process.
 	SamePod func(holder string) bool
+	// Versions is optional, and returns the resource versions that the caches have reached. The version
+	// of the claims must be empty unless that cache has the claim. It must not call the Store.
+	Versions func(claim types.UID) (pvs, claims string)
 	// ReadOnly disables recording (--operation-leases=false). The operations of earlier processes
 	// are still taken over.
 	ReadOnly bool
@@ -144,6 +149,12 @@ type entry struct {
 	renewAfter time.Duration
 	// confirmedAt is when the Lease was last known to have the operation, from a write or a read.
 	confirmedAt time.Time
+
+	// versions are those of the last write, or of the adopted record.
+	versions provisioning.Versions
+	// keepsVersions means that the PersistentVolume may have come and gone, and that newer versions would
+	// hide this from the next process. It lasts until the caller decides on another CreateVolume call.
+	keepsVersions bool
 
 	// encoded is the latest version of the operation that fits into a Lease, if any.
 	encoded *encoding
@@ -275,6 +286,8 @@ func (s *Store) put(op Operation, isFirstCall bool) (e *entry, added bool) {
 	}
 
 	e = s.entryOf(&op)
+	e.keepsVersions = false
+	op.Cleanup = e.content.status.Cleanup
 	// If op can't be encoded, the entry stores the error and keeps its previous content.
 	if e.encodeErr = err; err == nil {
 		e.encoded = encoded
@@ -531,6 +544,7 @@ func (s *Store) Withdraw(claim types.UID) {
 // the record may have been written, the record stays until then. The caller must hold mu.
 func (s *Store) end(e *entry, holdUntil time.Time) {
 	delete(s.entries, e.claim)
+	holdUntil = later(holdUntil, e.content.status.Cleanup.keepUntil())
 	if slot := e.slot; slot != nil {
 		if time.Now().Before(holdUntil) && slot.mayContain(e.claim) {
 			e.content.status.EndsAt = holdUntil
@@ -575,6 +589,9 @@ func (s *Store) VolumeSaved(name string) {
 	for _, slot := range s.slots {
 		if other := slot.foreign; other != nil && other.op != nil && other.op.VolumeName == name {
 			s.clearForeignRecord(slot)
+		}
+		if e := slot.entry; e != nil && e.volume == name {
+			e.keepsVersions = true // The caller may be slow to end the operation.
 		}
 	}
 }

@@ -61,6 +61,8 @@ func (p *process) Recovered(op Operation) {
 	p.recovered = append(p.recovered, op)
 }
 
+func (*process) CleanupFound(Operation) {}
+
 func (p *process) Reported(lease *coordinationv1.Lease, reason error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -71,6 +71,9 @@ type (
 		// Changed reports that the content of the StorageClass differs from the recorded one. If
 		// Standing is Living, a changed VolumeAttributesClass or selected node counts too.
 		Changed bool
+		// HistoryLost reports that nobody can tell whether the PersistentVolume has existed; see
+		// Operation.MayBeOutdated.
+		HistoryLost bool
 
 		topology topologyState
 	}
@@ -148,7 +151,8 @@ type (
 
 	// VolumeInUse means that the volume must be neither saved nor deleted. Either it belongs to
 	// another PersistentVolume, or it is unusable and may hold older data. If the claim no longer
-	// needs the volume, it is enough that another PersistentVolume has the same directory.
+	// needs the volume, it is enough that another PersistentVolume has the same directory, or that the
+	// volume has had a PersistentVolume that somebody has removed.
 	VolumeInUse struct {
 		// Err is the cause. If it is outcome.Slow, a claim that still needs a volume becomes Blocked.
 		Err error

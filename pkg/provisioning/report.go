@@ -24,7 +24,7 @@ const (
 	// ReportExpired means that an operation was given up. It was orphaned or waited for a node for
 	// too long, its class has changed, or too many operations are orphaned.
 	ReportExpired ReportReason = "expired"
-	// ReportUnattended means that a volume is kept, as another provisioner may have served its claim.
+	// ReportUnattended means that a volume is kept, as its claim may have been served unnoticed.
 	ReportUnattended ReportReason = "unattended"
 	// ReportUnrecorded means that the process stopped with an orphaned operation that no Lease records.
 	ReportUnrecorded ReportReason = "unrecorded"
@@ -125,6 +125,10 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 }
 
 func (m Machine) reportUnattended(plan *Plan, handle string) Report {
+	return m.reportSavedWithRetain(plan, handle, ErrUnattended)
+}
+
+func (m Machine) reportSavedWithRetain(plan *Plan, handle string, cause error) Report {
 	return Report{
 		Plan:   plan,
 		Reason: ReportUnattended,
@@ -133,9 +137,8 @@ func (m Machine) reportUnattended(plan *Plan, handle string) Report {
 			Reason:          "ProvisioningFailed",
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
-				"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: another provisioner may have served its PVC meanwhile, "+
-					"so the volume may hold data. %s",
-				plan.VolumeName(), m.Driver, adviceForRetained(plan, handle)),
+				"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: %v. %s",
+				plan.VolumeName(), m.Driver, cause, adviceForRetained(plan, handle)),
 		},
 	}
 }

@@ -97,6 +97,8 @@ type Operation struct {
 	Recorded bool
 	// Recovered reports that an earlier process started the operation.
 	Recovered bool
+	// RecordedAt has the versions in the record of a recovered operation, until its claim is Observed.
+	RecordedAt Versions
 	// BusySince is when the driver began to answer that it is busy. Any other answer resets it.
 	BusySince time.Time
 	// ReportedAt is when an event last said that the operation cannot be continued, or zero.

@@ -52,6 +52,9 @@ type Progress struct {
 	// Unattended reports that another provisioner may have served the claim, so the volume may hold
 	// data that its user has retained. Such an operation never deletes a volume.
 	Unattended bool `json:"unattended,omitempty"`
+	// HistoryLost reports that the operation is unattended because the API server couldn't tell whether
+	// its PersistentVolume had existed.
+	HistoryLost bool `json:"historyLost,omitempty"`
 	// EndsAt is set once the operation has finished. Its record stays until that time, only to
 	// delay the deletion of the volume.
 	EndsAt time.Time `json:"endsAt,omitzero"`
@@ -75,6 +78,8 @@ type Takeover struct {
 	// CutOffAt is when a call of that process is assumed to have ended without a response. It is
 	// zero if there was no such call.
 	CutOffAt time.Time
+	// Versions are those of the caches of that process, when it last wrote the record.
+	Versions Versions
 }
 
 // Standing says whether a claim still needs the volume of its open operation.
@@ -144,7 +149,7 @@ func (m Machine) stepUncertain(s Uncertain, in Input, now time.Time) (State, []A
 		return Saved{Claim: s.Plan.Claim, PV: in.Name}, actions
 	case VolumeInUse:
 		// The operation is orphaned, and another PersistentVolume has the directory or the handle of
-		// its volume. That PersistentVolume is responsible for the data, so nothing leaks.
+		// its volume, or has had it. That PersistentVolume is responsible for the data, so nothing leaks.
 		return nil, []Action{EndOperation{}, ReleaseSource{s.Plan}}
 	case OperationEnded:
 		// An administrator or another process has taken the record, so no further call may be sent.
@@ -192,6 +197,7 @@ func (m Machine) resumeRecovered(in Recovered, now time.Time) (State, []Action) 
 	op.Calls = unknownCalls(now)
 	op.BusySince = now
 	op.Progress.Open = true
+	op.RecordedAt = in.Takeover.Versions
 
 	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
 	if in.Takeover.OtherPod {
@@ -219,7 +225,16 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	s.Progress.WaitingSince = trueSince(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = trueSince(s.nodeGoneSince, in.NodeGone, now)
 	s.Operation = s.withRepeatLimit(in, spacing, now)
+	s.RecordedAt = Versions{} // From now on, this process sees what becomes of the claim.
+	if in.HistoryLost {
+		s.Progress.Unattended = true
+		s.Progress.HistoryLost = true
+	}
 
+	if s.mayOverwrite(in.Standing) {
+		return m.abandon(s.Operation, ReportUnattended,
+			fmt.Sprintf("%v, which a repeat of the request could overwrite", s.Progress.WhyUnattended()))
+	}
 	if cause := s.expiry(in, now); cause != "" {
 		return m.abandon(s.Operation, ReportExpired, cause)
 	}

@@ -44,6 +44,8 @@ func (r *operationRecorder) Recovered(op operations.Operation) {
 	r.recovered = append(r.recovered, op)
 }
 
+func (*operationRecorder) CleanupFound(operations.Operation) {}
+
 func (r *operationRecorder) Reported(_ *coordinationv1.Lease, reason error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
@@ -64,6 +65,9 @@ type Config struct {
 	// Listener. If it is nil, nothing is recorded, and a process that is killed during a call may
 	// leave a volume without a PersistentVolume.
 	Operations *operations.Config
+	// History tells whether the record of an earlier process is outdated. It is needed if
+	// Operations.Versions is set.
+	History *history.Inquirer
 	// SnapshotPolls is a client with its own rate limit, for polling the snapshots that claims wait
 	// for. It defaults to the snapshot client of Reader.
 	SnapshotPolls snapclientset.Interface

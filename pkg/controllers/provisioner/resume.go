@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -135,6 +136,13 @@ func (l operationListener) Recovered(op operations.Operation) {
 	l.c.states.Recovered.Put(op)
 	l.c.sourceLimiter.MarkBusy(op.Plan().Claim)
 	l.c.claimQueue.Add(op.Claim.UID)
+}
+
+// CleanupFound implements operations.Listener. Claims that would get the same volume then wait.
+func (l operationListener) CleanupFound(op operations.Operation) {
+	volume := claimstate.RequestedVolume(op.Plan())
+	volume.Handle = op.Cleanup.Handle
+	l.c.deletions.Inherit(op.Claim.UID, volume, op.Cleanup.SentAt)
 }
 
 // Reported implements operations.Listener.
