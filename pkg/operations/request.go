@@ -31,6 +31,8 @@ type request struct {
 	// recordSummary and content are copied from entry when the request starts.
 	recordSummary recordSummary
 	content       content
+	// written is content with the versions of the caches, as the Lease gets it.
+	written content
 	// renewAfter is the time from this write to the next renewal.
 	renewAfter time.Duration
 
@@ -73,6 +75,7 @@ func (s *Store) startRequest(slot *slot, v verb) {
 		req.renewAfter = s.planRenewal(e, now)
 		req.recordSummary = e.recordSummary
 		req.content = e.content
+		req.written = s.withVersions(e)
 		req.acquired = e.since
 		// From now on the Lease may contain this record, even if no response arrives.
 		if !slices.Contains(slot.possibleRecords, e.recordSummary) {
@@ -101,7 +104,7 @@ func (s *Store) callAPI(ctx context.Context, req request) (*coordinationv1.Lease
 	}
 
 	lease := cmp.Or(req.lease.DeepCopy(), &coordinationv1.Lease{Name: name})
-	if err := s.cfg.fill(lease, req.content, req.acquired, req.sentAt); err != nil {
+	if err := s.cfg.fill(lease, req.written, req.acquired, req.sentAt); err != nil {
 		return nil, err
 	}
 	lease.Spec.LeaseDurationSeconds = new(int32(math.Ceil((req.renewAfter + renewalGrace).Seconds())))

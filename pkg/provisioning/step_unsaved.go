@@ -64,7 +64,7 @@ func (m Machine) saved(s Unsaved, in PVExists) (actions []Action) {
 	case in.Retained:
 		// Another provisioner may have served the claim, so the volume was saved with Retain, and
 		// an administrator must decide about its data.
-		actions = append(actions, m.reportUnattended(s.Plan, s.Handle))
+		actions = append(actions, m.reportSavedWithRetain(s.Plan, s.Handle, s.Progress.WhyUnattended()))
 	case in.Orphaned && s.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
 		// The class retains a volume that the claim never got, so the user doesn't know about it.
 		actions = append(actions, m.reportRetained(s.Plan, s.Handle))
@@ -108,7 +108,7 @@ func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time
 	switch deletableAt := m.holdUntil(s.Operation); {
 	case s.Progress.Unattended:
 		// Another provisioner may have served the claim, so the volume may hold data and is kept.
-		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", ErrUnattended, cause))
+		return m.abandon(s.Operation, ReportUnattended, fmt.Sprintf("%v; and %v", s.Progress.WhyUnattended(), cause))
 	case hasLasted(s.Progress.OrphanedSince, maxIdle, now):
 		// The deletion has not succeeded within the time limit for orphaned operations.
 		return m.abandon(s.Operation, ReportExpired,

@@ -24,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -105,6 +106,8 @@ type Controller struct {
 
 	// operations records unfinished CreateVolume operations in Leases, so that they survive a crash.
 	operations operationStore
+	// history tells whether the record of an earlier process is outdated. It may be nil.
+	history *history.Inquirer
 	// recording reports whether new operations get a Lease.
 	recording bool
 	// operationChanged holds the callbacks that were registered with OnOperationChange.
@@ -152,6 +155,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		retryMax:     cfg.RetryMax,
 		locks:        cfg.Locks,
 		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
+		history:      cfg.History,
 		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
 		settings:     settings,
 		machine: provisioning.Machine{

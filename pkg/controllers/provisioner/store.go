@@ -24,6 +24,7 @@ type operationStore interface {
 	Record(ctx context.Context, op operations.Operation, delayed func(error)) operations.Status
 	Rewrite(ctx context.Context, op operations.Operation) operations.Status
 	SetProgress(claim types.UID, progress provisioning.Progress)
+	SetCleanup(ctx context.Context, claim types.UID, cleanup operations.Cleanup) (previous operations.Cleanup)
 	Stopped(claim types.UID) error
 	Confirm(ctx context.Context, claim types.UID)
 	LeaseOf(claim types.UID) *coordinationv1.Lease
@@ -62,6 +63,10 @@ func (noOperationStore) Record(context.Context, operations.Operation, func(error
 
 func (noOperationStore) Rewrite(context.Context, operations.Operation) operations.Status {
 	return operations.Status{State: operations.Unprotected}
+}
+
+func (noOperationStore) SetCleanup(context.Context, types.UID, operations.Cleanup) operations.Cleanup {
+	return operations.Cleanup{}
 }
 
 // newOperationStore returns a store that notifies the listener of changes. If cfg.Operations is
