@@ -29,6 +29,8 @@
 //   - readahead.go reads the Lease early, so that the first attempt only has to write it.
 //   - processlock_linux.go has the lock that proves that an earlier process in the pod is dead.
 //     processlock_other.go stands in for it on other systems.
+//   - reboot.go shortens the wait for a Lease that this pod held before its node rebooted.
+//     kernelstart_linux.go says when that was, and kernelstart_other.go that it is unknown.
 //   - predecessor.go determines whether another program, such as external-provisioner, may have
 //     been the leader. identity.go recognizes the identities of this program.
 package election

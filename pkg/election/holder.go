@@ -18,7 +18,8 @@ type Holder struct {
 	pod string
 	// lock identifies the process lock (see NewHolder), or is empty if this process doesn't hold
 	// it. In the identity, it comes before the random digits.
-	lock   string
+	lock string
+	// random has 16 hexadecimal digits. If the pod's UID is known, the first of them are its digest.
 	random string
 }
 
@@ -29,7 +30,7 @@ type Holder struct {
 // process ends. All earlier holders of the lock are therefore dead, which Replaces relies on. If
 // the lock can't be acquired, NewHolder returns an error and a valid Holder that replaces no other.
 func NewHolder(driver, pod, podUID string) (Holder, error) {
-	h := Holder{pod: pod, random: randomHex()}
+	h := Holder{pod: pod, random: withPodDigest(randomHex(), podUID)}
 	lock, err := acquireProcessLock("csi-provisioner-" + digest(driver, cmp.Or(podUID, pod)))
 	if err != nil {
 		return h, fmt.Errorf("acquire the process lock of the pod: %w", err)
@@ -47,8 +48,8 @@ func (h Holder) Identity() string {
 }
 
 // ourIdentity matches the results of Identity. external-provisioner uses the hostname instead, and
-// most other controllers append "_" and a UUID to the hostname.
-var ourIdentity = regexp.MustCompile(`^[^_]*_([0-9a-f]{16}-)?[0-9a-f]{16}$`)
+// most other controllers append "_" and a UUID to the hostname. The groups are the pod and the random part.
+var ourIdentity = regexp.MustCompile(`^([^_]*)_(?:[0-9a-f]{16}-)?([0-9a-f]{16})$`)
 
 // isOurIdentity reports whether a holderIdentity belongs to any release of this program.
 func isOurIdentity(identity string) bool { return ourIdentity.MatchString(identity) }
@@ -60,6 +61,25 @@ func (h Holder) Pod() string { return h.pod }
 // That process is dead, so its Leases can be taken over before they expire.
 func (h Holder) Replaces(identity string) bool {
 	return h.lock != "" && strings.HasPrefix(identity, h.pod+"_"+h.lock+"-") && identity != h.Identity()
+}
+
+// podDigits is the number of digits of an identity's random part that stand for the pod's UID.
+const podDigits = 8
+
+// withPodDigest replaces the first random digits with a digest of the pod's UID, if that is known.
+// The identity thus keeps the form by which earlier releases recognize this program.
+func withPodDigest(random, podUID string) string {
+	if podUID == "" {
+		return random
+	}
+	return digest(podUID)[:podDigits] + random[podDigits:]
+}
+
+// samePodUID reports whether two identities belong to processes of the same pod, by its name and
+// its UID. Unlike Replaces, it doesn't prove that either process is dead.
+func samePodUID(a, b string) bool {
+	first, second := ourIdentity.FindStringSubmatch(a), ourIdentity.FindStringSubmatch(b)
+	return first != nil && second != nil && first[1] == second[1] && first[2][:podDigits] == second[2][:podDigits]
 }
 
 // digest returns 16 hexadecimal digits of a hash of the words.

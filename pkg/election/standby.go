@@ -29,7 +29,8 @@ type observation struct {
 	holder  string
 	// heldByOther reports whether the holder is another process that may be alive.
 	heldByOther bool
-	// expires is the local time of the observation plus the duration of the Lease.
+	// expires is the local time of the observation plus the duration of the Lease, or earlier after
+	// a reboot.
 	expires time.Time
 	// watched reports whether a watch is established.
 	watched bool
@@ -73,6 +74,8 @@ type standby struct {
 	// name is the name of the Lease.
 	name     string
 	observer leaseObserver
+	// kernelStart is the function of that name, unless a test has replaced it.
+	kernelStart func() time.Time
 	// loggedHolder is the last holder that was logged. Only the waiting goroutine uses it.
 	loggedHolder string
 	// logWatch limits the rate of log messages about a forbidden watch.
@@ -81,10 +84,11 @@ type standby struct {
 
 func newStandby(cfg *Config, name string) *standby {
 	return &standby{
-		cfg:      cfg,
-		name:     name,
-		observer: leaseObserver{observation: observation{changed: make(chan struct{})}},
-		logWatch: rate.Sometimes{Interval: logInterval},
+		cfg:         cfg,
+		name:        name,
+		observer:    leaseObserver{observation: observation{changed: make(chan struct{})}},
+		kernelStart: kernelStart,
+		logWatch:    rate.Sometimes{Interval: logInterval},
 	}
 }
 
@@ -92,7 +96,8 @@ func newStandby(cfg *Config, name string) *standby {
 //
 // The expiry counts from when this process first sees a version, and ignores the times in the
 // Lease. The holder counts from when it sent that version, which is earlier. So the holder gives up
-// before any other process takes over, even if their clocks disagree.
+// before any other process takes over, even if their clocks disagree. The only exception is a Lease
+// that this pod has held before a reboot.
 func (s *standby) observe(lease *coordinationv1.Lease) observation {
 	return s.observer.update(func(observed *observation) bool {
 		var version string
@@ -111,6 +116,9 @@ func (s *standby) observe(lease *coordinationv1.Lease) observation {
 
 		if duration <= 0 {
 			duration = s.cfg.LeaseDuration
+		}
+		if heldBeforeReboot(lease, s.cfg.Identity, s.kernelStart()) {
+			duration = min(duration, time.Until(renewalOverdueAt(lease, s.cfg.RetryPeriod)))
 		}
 		holder := holderOf(lease)
 		observed.seen = true
