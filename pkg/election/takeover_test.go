@@ -164,3 +164,19 @@ func TestDeletedFreeLeaseIsAcquiredAtOnce(t *testing.T) {
 		b.stop(t)
 	})
 }
+
+// A Lease holds whole seconds, and must not expire before its holder stops working.
+func TestFractionalDurationIsRoundedUp(t *testing.T) {
+	t.Parallel()
+	for duration, want := range map[time.Duration]int32{15 * time.Second: 15, 15100 * time.Millisecond: 16} {
+		withServer(t, func(t *testing.T, s *leaseServer) {
+			a := newContender(t, s, "a")
+			a.cfg.LeaseDuration = duration
+			within(t, time.Second, "a leads", a.start(t).leads)
+			if got := *s.current().Spec.LeaseDurationSeconds; got != want {
+				t.Errorf("a duration of %s is stored as %d seconds, want %d", duration, got, want)
+			}
+			a.stop(t)
+		})
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"sync"
 	"time"
 
@@ -185,7 +186,8 @@ func (l *Leader) writeAsHolder(ctx context.Context, lease *coordinationv1.Lease)
 	}
 	spec.HolderIdentity = &l.cfg.Identity
 	spec.RenewTime = &metav1.MicroTime{Time: now}
-	spec.LeaseDurationSeconds = new(int32(l.cfg.LeaseDuration / time.Second)) //nolint:gosec // Only 68 years or more would overflow.
+	// Rounding down would let another process take over before heldUntil.
+	spec.LeaseDurationSeconds = new(int32(math.Ceil(l.cfg.LeaseDuration.Seconds())))
 
 	if next.Labels == nil {
 		next.Labels = map[string]string{}
@@ -215,7 +217,12 @@ func (l *Leader) release(ctx context.Context) {
 
 	for {
 		lease, err := l.client.get(ctx)
-		if err == nil && holderOf(lease) == l.cfg.Identity {
+		if err == nil && holderOf(lease) != l.cfg.Identity {
+			logger.Info("The leader lease needs no release, because this process no longer holds it",
+				"lease", klog.KRef(l.cfg.Namespace, l.name), "holder", holderOf(lease))
+			return
+		}
+		if err == nil {
 			now := metav1.NowMicro()
 			lease.Spec.HolderIdentity = new("")
 			lease.Spec.LeaseDurationSeconds = new(int32(1))
