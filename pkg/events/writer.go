@@ -47,8 +47,7 @@ type Writer struct {
 	backlog backlog
 	// queue gives each object of the backlog to one worker at a time, to keep its events in order.
 	queue workqueue.TypedInterface[objectKey]
-	// responses counts the attempts that did not end in an outage. Those are the attempts that the
-	// API server responded to, that panicked, or that sent nothing because the event was spam.
+	// responses counts the attempts that the API server responded to, and those that panicked.
 	responses atomic.Int64
 }
 
@@ -151,7 +150,9 @@ func (w *Writer) writeOldest(
 	for {
 		oldest := w.backlog.oldest(key)
 		err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, oldest) })
-		if !isOutage(err) {
+		// An event that was skipped as spam sent no request, so it says nothing about the API server.
+		wasSkipped := oldest.correlated != nil && oldest.correlated.Skip
+		if !isOutage(err) && !wasSkipped {
 			w.responses.Add(1)
 		}
 		if err != nil && (ctx.Err() != nil || w.shouldRetry(oldest, err)) {
@@ -188,7 +189,7 @@ func (w *Writer) shouldRetry(pending *pendingEvent, err error) bool {
 	}
 
 	// An outage of the API server must not use up maxTries. So an attempt counts only if w.responses
-	// has grown since the event's previous attempt. Dropped spam makes it grow even during an outage.
+	// has grown since the event's previous attempt.
 	if responses := w.responses.Load(); responses > pending.responses {
 		pending.responses = responses
 		pending.tries++

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -565,6 +566,39 @@ func TestResultSharesTheTurnOfTheFirstAttempt(t *testing.T) {
 		}
 		if before := slices.Index(requests.got(), "create failed"); before < 1 || before > workers {
 			t.Errorf("%d events precede the first Warning, want at most one for each worker", before)
+		}
+	})
+}
+
+// Spam is dropped without a request, so it must not use up the attempts of other events in an outage.
+func TestSpamIsNoResponseOfTheAPIServer(t *testing.T) {
+	t.Parallel()
+	var away atomic.Bool
+	eventTest(t, func(int) error {
+		if away.Load() {
+			return errors.New("connection refused")
+		}
+		return nil
+	}, func(b bubble) {
+		record := func(claim, reason, message string) {
+			b.events.Recorder("us").Event(eventClaim(claim), corev1.EventTypeNormal, reason, message)
+		}
+		for n := range 2 * spamBurst {
+			record("noisy", fmt.Sprint("before", n), "m")
+		}
+		b.flush()
+
+		// The outage ends before the spam filter lets another event pass.
+		away.Store(true)
+		record("quiet", "r", "important")
+		for n := range 200 {
+			record("noisy", fmt.Sprint("during", n), "m")
+			time.Sleep(time.Second)
+		}
+		away.Store(false)
+		b.flush()
+		if got := b.w.got(); !slices.Contains(got, "create important") {
+			b.Errorf("the event was dropped: %s", b.log())
 		}
 	})
 }
