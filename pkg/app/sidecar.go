@@ -26,8 +26,9 @@ import (
 
 // Before the sidecar exits, it tries to send its pending Kubernetes events to the API server.
 const (
-	// flushTimeoutAfterSignal limits that attempt when a signal has stopped the process.
-	flushTimeoutAfterSignal = 3 * time.Second
+	// flushTimeoutAfterStop limits that attempt when a signal, or the program that embeds the
+	// sidecar, has stopped it.
+	flushTimeoutAfterStop = 3 * time.Second
 	// flushTimeoutAfterFailure applies to any other exit. It is short, for a quick restart.
 	flushTimeoutAfterFailure = 500 * time.Millisecond
 )
@@ -206,8 +207,8 @@ func writeEvents(ctx context.Context, writer *events.Writer) error {
 
 	<-ctx.Done()
 	timeout := flushTimeoutAfterFailure
-	if errors.Is(context.Cause(ctx), process.ErrSignal) {
-		timeout = flushTimeoutAfterSignal
+	if cause := context.Cause(ctx); errors.Is(cause, process.ErrSignal) || errors.Is(cause, context.Canceled) {
+		timeout = flushTimeoutAfterStop
 	}
 	flushCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
