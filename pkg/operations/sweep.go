@@ -85,7 +85,10 @@ func (s *Sweeper) sweep(stopCtx, workCtx context.Context) error {
 func (s *Sweeper) remove(ctx context.Context, lease *coordinationv1.Lease) error {
 	unchanged := &metav1.Preconditions{UID: &lease.UID, ResourceVersion: &lease.ResourceVersion}
 	err := s.cfg.Leases.Delete(ctx, lease.Name, metav1.DeleteOptions{Preconditions: unchanged})
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+		return nil
+	}
+	if err != nil {
 		return fmt.Errorf("delete Lease %s: %w", lease.Name, err)
 	}
 	klog.FromContext(ctx).V(2).Info("Deleted the operation Lease of a node that no longer exists",

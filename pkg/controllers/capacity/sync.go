@@ -174,7 +174,10 @@ func deleteObject(
 ) error {
 	err := client.Delete(ctx, object.Name, *metav1.NewPreconditionDeleteOptions(string(object.UID)))
 	// The API server answers Conflict if the object of that name has another UID.
-	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
+	if apierrors.IsNotFound(err) || apierrors.IsConflict(err) {
+		return nil
+	}
+	if err != nil {
 		return fmt.Errorf("delete capacity object %q: %w", object.Name, err)
 	}
 	klog.FromContext(ctx).V(2).Info("Deleted capacity object", "CSIStorageCapacity", klog.KObj(object),
