@@ -302,6 +302,7 @@ func (s *Store) handleRead(logger klog.Logger, slot *slot, lease *coordinationv1
 	// Another process has taken the Lease. If this process had written its operation to the Lease,
 	// that operation is lost. An unwritten operation leaves the slot, and can usually get another.
 	s.stopOperation(slot, Lost)
+	slot.lost = true
 	unwritten := slot.entry
 	detach(slot)
 	s.observe(logger, slot, lease)

@@ -8,6 +8,8 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
 )
 
 const (
@@ -18,6 +20,9 @@ const (
 	clearAfter = time.Second
 	// deleteAfter is how long a free Lease is kept for reuse.
 	deleteAfter = 10 * time.Minute
+	// contendedChoices is how many numbers a process chooses from after it has lost a Lease. It is
+	// below maxMissing, so that a search by name gets across the gaps.
+	contendedChoices = 32
 )
 
 // verb is a kind of request for a Lease, spelled as in RBAC.
@@ -65,6 +70,8 @@ type slot struct {
 	entry *entry
 	// foreign is set while another process's content keeps this process from using the Lease.
 	foreign *foreign
+	// lost reports that another process has once taken the Lease when this process wanted to use it.
+	lost bool
 
 	// lease is the Lease as it was last read or written, or nil if it doesn't exist.
 	lease *coordinationv1.Lease
@@ -184,14 +191,38 @@ func (s slots) choose(claim types.UID, now time.Time) *slot {
 			best = slot
 		}
 	}
-	return best
+	if best == nil || len(best.possibleRecords) > 0 || !s.areContended() {
+		return best
+	}
+
+	var numbers []int
+	for number, slot := range s {
+		if slot.isAvailable(now) {
+			numbers = append(numbers, number)
+		}
+	}
+	slices.Sort(numbers)
+	return s[numbers[jitter.Index(min(len(numbers), contendedChoices))]]
 }
 
-// add adds a slot with the lowest unused number.
+// areContended reports whether this process has lost a Lease to another one. Several sidecars without
+// leader election would all want the lowest number again and again, so they then choose at random.
+func (s slots) areContended() bool {
+	return s.find(func(slot *slot) bool { return slot.lost }) != nil
+}
+
+// add adds a slot with the lowest unused number or, if the Leases are contended, with one of the lowest.
 func (s slots) add() *slot {
+	skip := 0
+	if s.areContended() {
+		skip = jitter.Index(contendedChoices)
+	}
+
 	number := 0
-	for s[number] != nil {
-		number++
+	for ; s[number] != nil || skip > 0; number++ {
+		if s[number] == nil {
+			skip--
+		}
 	}
 	s[number] = &slot{number: number}
 	return s[number]

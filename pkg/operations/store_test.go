@@ -181,7 +181,7 @@ func TestConflictOnBegin(t *testing.T) {
 		p.want("a", Waiting)
 		pass(time.Second)
 		p.want("a", Recorded)
-		a.wantContent(t, map[string]string{slot0: "", slot1: "a"})
+		a.wantContent(t, map[string]string{slot0: "", a.leaseWith("a"): "a"})
 		a.wantHolder(t, slot0, "other")
 	})
 }
@@ -239,7 +239,7 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 			t.Error("Ended is false for an operation that another process holds")
 		}
 		p.begin("b")
-		a.wantContent(t, map[string]string{slot0: "a", slot1: "b"})
+		a.wantContent(t, map[string]string{slot0: "a", a.leaseWith("b"): "b"})
 	})
 }
 

@@ -252,7 +252,7 @@ func TestDriversWithSameLeaseName(t *testing.T) {
 				p.Begin(operation("c"))
 				pass(time.Minute)
 				p.want("c", Recorded)
-				a.wantContent(t, map[string]string{slot0: "", slot1: "b", "csi-example-com-op-2": "c"})
+				a.wantContent(t, map[string]string{slot0: "", slot1: "b", a.leaseWith("c"): "c"})
 				if a.objects[slot0].ResourceVersion != free {
 					t.Error("the free Lease of the other driver was written")
 				}

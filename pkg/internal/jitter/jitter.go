@@ -45,3 +45,6 @@ func Between(shortest, longest time.Duration) time.Duration {
 	}
 	return shortest + rand.N(longest-shortest+1) //nolint:gosec // Jitter needs no secure random numbers.
 }
+
+// Index returns a random number from 0 to n-1. Like Between, it is random even after Disable.
+func Index(n int) int { return int(Between(0, time.Duration(n-1))) }
