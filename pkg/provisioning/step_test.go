@@ -48,7 +48,7 @@ func TestStep(t *testing.T) {
 		"a finished operation is not repeated, even without its PersistentVolume": {
 			nil, Recovered{Plan: modelPlan, Progress: Progress{CutOff: true, EndsAt: now}}, nil, []string{"EndOperation", "ReleaseSource"},
 		},
-		"a second volume of the claim is deleted": {Unsaved{Operation: op, PV: modelPV}, VolumeExtra{errSome}, Unsaved{Operation: orphaned, PV: modelPV}, []string{"RecordEvent", "DeleteVolume"}},
+		"a second volume of the claim is deleted": {Unsaved{Operation: op, PV: modelPV}, VolumeExtra{errSome}, Unsaved{Operation: orphaned, PV: modelPV}, []string{"DeleteVolume"}},
 		"the operation ends before the event is recorded": {
 			Unsaved{Operation: op, PV: modelPV}, PVExists{Name: "pv", Claim: modelClaim}, Saved{Claim: modelClaim, PV: "pv"}, []string{"EndOperation", "RecordEvent", "ReleaseSource"},
 		},

@@ -117,5 +117,10 @@ func (m Machine) discard(s Unsaved, deletion DeleteVolume, cause error, now time
 		// A call that got no response may still be running, and would recreate the volume.
 		nextAction = Requeue{Delay: DelayExactly, After: deletableAt.Sub(now)}
 	}
+	if deletion.Extra && s.failedDeletes == 0 {
+		// Another process has won the race, and the claim is healthy. That is routine if several
+		// sidecars run without leader election, so only a deletion that fails is worth a Warning.
+		return s, []Action{nextAction}
+	}
 	return s, []Action{RecordEvent{eventNotSaved(s.PV.Name, cause)}, nextAction}
 }

@@ -98,18 +98,18 @@ func (c *Controller) replanIfClassChanged(ctx context.Context, p *pass, state pr
 func (c *Controller) saveFailed(
 	ctx context.Context, state provisioning.Unsaved, result provisioning.Input,
 ) provisioning.Input {
-	c.metrics.saveFailed.Inc()
 	logger := volumeLogger(ctx, state.PV.Name, state.Handle)
-	logRetry := func(err error) {
-		trace.Fail(ctx, err)
-		logger.Error(err, "Cannot save PersistentVolume, trying again")
+	if extra, lostRace := result.(provisioning.VolumeExtra); lostRace {
+		// This is no failure, because the claim has its PersistentVolume.
+		logger.Info("Another process has served the PVC, so this volume is not needed", "reason", extra.Err.Error())
+		return result
 	}
 
+	c.metrics.saveFailed.Inc()
 	switch result := result.(type) {
 	case provisioning.PVRefused:
-		logRetry(result.Err)
-	case provisioning.VolumeExtra:
-		logRetry(result.Err)
+		trace.Fail(ctx, result.Err)
+		logger.Error(result.Err, "Cannot save PersistentVolume, trying again")
 	case provisioning.VolumeInUse:
 		trace.Fail(ctx, result.Err)
 		logger.Error(result.Err, "Not saving the PersistentVolume, because its volume belongs to another one")
