@@ -49,3 +49,11 @@ func (d *discovery) requestSearchIfPaused(now time.Time) time.Time {
 	}
 	return d.searchRequestedAt.Add(recordWait)
 }
+
+// HasReadLeases reports whether a search has ever succeeded. If so, a denial means that the process
+// has lost a permission, or may only read Leases.
+func (s *Store) HasReadLeases() bool {
+	s.mu.Lock()
+	defer s.unlock()
+	return s.discovery.done
+}

@@ -157,6 +157,12 @@ func EventNotRecorded(err error) Event {
 	return EventFailed(fmt.Errorf("record the operation in a Lease before CreateVolume is called: %w", err))
 }
 
+// EventAPIServerAway returns the Warning for a claim whose first call waits for the API server.
+func EventAPIServerAway(err error) Event {
+	return EventFailed(fmt.Errorf("CreateVolume waits until the API server serves the sidecar again, "+
+		"because a volume with neither a Lease nor a PersistentVolume could be left behind: %w", err))
+}
+
 // EventUnprotected returns the Warning for an operation that continues without being recorded.
 func EventUnprotected(err error) Event {
 	return Event{

@@ -110,6 +110,10 @@ type Controller struct {
 	history *history.Inquirer
 	// recording reports whether new operations get a Lease.
 	recording bool
+	// recordWaits has a context.CancelFunc for the UID of each claim that waits for its first record.
+	recordWaits sync.Map
+	// apiProbe delays a first call without a record while the API server doesn't serve this process.
+	apiProbe *apiProbe
 	// operationChanged holds the callbacks that were registered with OnOperationChange.
 	operationChanged []func(claim types.UID)
 	// During a shutdown, an operation without a Lease may make one last CreateVolume call.
@@ -157,6 +161,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
 		history:      cfg.History,
 		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
+		apiProbe:     newAPIProbe(cfg.Reader.Probe),
 		settings:     settings,
 		machine: provisioning.Machine{
 			Driver:        settings.Driver,
@@ -296,6 +301,7 @@ func (c *Controller) Run(stopCtx, workCtx context.Context) error {
 	workers.Go(func() { c.saveQueue.Run(stopCtx, workCtx, c.syncUnsaved) })
 	workers.Go(func() { c.sources.Run(stopCtx, workCtx) })
 	workers.Go(func() { c.causes.Run(stopCtx) })
+	workers.Go(func() { c.apiProbe.run(stopCtx) })
 
 	// At shutdown, finish the operations that shouldn't be left to the next process.
 	<-stopCtx.Done()

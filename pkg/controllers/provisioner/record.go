@@ -3,9 +3,11 @@ package provisioner
 import (
 	"context"
 	"errors"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
@@ -38,6 +40,10 @@ func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 	return input
 }
 
+// maxPlanAge is how long a first call may wait and still use its plan. The Secret, the data source and
+// the topology were read before the wait, so a longer one is followed by a new attempt.
+const maxPlanAge = 30 * time.Second
+
 // recordOperation records the claim's new operation in a Lease, and waits for the write. The claim can
 // change during that wait, so recordOperation then checks that the claim still needs the volume.
 func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.Input {
@@ -46,19 +52,10 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	claimBeforeWait := p.cachedClaim
 	waitCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown ends the wait without a grace period.
 	defer cancel()
+	c.recordWaits.Store(p.uid, cancel) // So does a PersistentVolume that another process has saved.
+	defer c.recordWaits.Delete(p.uid)
 
-	// The callback runs while the write is delayed, and records an event for each new cause.
-	var lastCause string
-	result := c.operations.Record(waitCtx, recordOf(op), func(err error) {
-		if lastCause == "" {
-			// The delay is counted once as a failed attempt, although the attempt continues.
-			c.metrics.countReason(c.metrics.attemptsFailed, p.claim, string(provisioning.ReasonNotRecorded))
-		}
-		if lastCause != err.Error() {
-			lastCause = err.Error()
-			c.events.Record(p.claim, provisioning.EventNotRecorded(err))
-		}
-	})
+	result := c.awaitRecord(waitCtx, p)
 
 	// Unprotected means that the operation can't be recorded, and the driver is called anyway.
 	mayCall := result.State == operations.Recorded || result.State == operations.Unprotected
@@ -80,6 +77,60 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 		c.events.Record(p.claim, provisioning.EventUnprotected(result.Err))
 	}
 	return provisioning.Recorded{Unprotected: result.State == operations.Unprotected}
+}
+
+// awaitRecord waits until the claim's new operation is recorded. If that fails, it waits for a sign of
+// life of the API server instead. It returns the state Waiting if the attempt must start afresh.
+func (c *Controller) awaitRecord(ctx context.Context, p *pass) operations.Status {
+	start := time.Now()
+	var lastWarning provisioning.Event
+	warn := func(event provisioning.Event) {
+		if lastWarning.Message == "" {
+			// The delay is counted once as a failed attempt, although the attempt continues.
+			c.metrics.countReason(c.metrics.attemptsFailed, p.claim, string(provisioning.ReasonNotRecorded))
+		}
+		if lastWarning != event {
+			lastWarning = event
+			c.events.Record(p.claim, event)
+		}
+	}
+	record := recordOf(p.operation())
+	delayed := func(err error) { warn(provisioning.EventNotRecorded(err)) }
+
+	result := c.operations.Record(ctx, record, delayed)
+	if !c.needsSignOfLife(result) {
+		return result
+	}
+
+	wasAway := false
+	c.apiProbe.await(ctx, start, func(err error) {
+		wasAway = true
+		warn(provisioning.EventAPIServerAway(err))
+	})
+	switch {
+	case ctx.Err() != nil, time.Since(start) >= maxPlanAge:
+		return operations.Status{State: operations.Waiting}
+	case wasAway: // The Lease may have been written in the meantime.
+		return c.operations.Record(ctx, record, delayed)
+	}
+	return result
+}
+
+// needsSignOfLife reports whether the record has failed in a way that may affect the PersistentVolume too.
+func (c *Controller) needsSignOfLife(result operations.Status) bool {
+	// These installations never have records, so a failure says nothing about the API server. A denial
+	// after the Leases were read does, because the sidecar's bindings may have been deleted.
+	neverRecords := !c.recording || errors.Is(result.Err, apierr.ErrNoPodNamespace) ||
+		errors.Is(result.Err, cluster.ErrNotGranted) && !c.operations.HasReadLeases()
+	return result.State == operations.Unprotected && !neverRecords
+}
+
+// stopRecordWait ends the wait for the record of a claim that has got pv from another process.
+func (c *Controller) stopRecordWait(claim types.UID, pv *corev1.PersistentVolume) {
+	wait, _ := c.recordWaits.Load(claim)
+	if cancel, ok := wait.(context.CancelFunc); ok && c.instance.EndsOperation(pv, c.informers.ClaimByUID(claim)) {
+		cancel()
+	}
 }
 
 // recordChanges updates the record of an operation before its call is repeated.

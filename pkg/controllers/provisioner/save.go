@@ -93,6 +93,7 @@ func (c *Controller) createPV(
 	if err != nil {
 		return c.classifySaveError(ctx, p, s, standing, err)
 	}
+	c.apiProbe.noteSaved(s.Recorded)
 	return provisioning.PVExists{Name: pv.Name}
 }
 

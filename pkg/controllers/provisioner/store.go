@@ -18,6 +18,7 @@ type operationStore interface {
 	Run(ctx context.Context)
 	Ready(ctx context.Context)
 	IsReady() bool
+	HasReadLeases() bool
 	Release()
 	Flush(ctx context.Context)
 
@@ -44,6 +45,7 @@ type noOperationStore struct{}
 func (noOperationStore) Run(ctx context.Context)                      { <-ctx.Done() }
 func (noOperationStore) Ready(context.Context)                        {}
 func (noOperationStore) IsReady() bool                                { return true }
+func (noOperationStore) HasReadLeases() bool                          { return false }
 func (noOperationStore) Release()                                     {}
 func (noOperationStore) Flush(context.Context)                        {}
 func (noOperationStore) SetProgress(types.UID, provisioning.Progress) {}

@@ -88,6 +88,7 @@ func (c *Controller) onPVAdded(pv *corev1.PersistentVolume) {
 	}
 
 	uid := pv.Spec.ClaimRef.UID
+	c.stopRecordWait(uid, pv)
 	state := c.states.Get(uid)
 	_, isUncertain := state.(provisioning.Uncertain)
 	_, isSaved := state.(provisioning.Saved)
