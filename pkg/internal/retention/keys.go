@@ -38,6 +38,7 @@ var settings = []setting{
 var annotationsOfOtherObjects = map[string]string{
 	wellknown.AnnTemporary:       "PersistentVolumes",
 	wellknown.AnnDeletionBegun:   "PersistentVolumes",
+	wellknown.AnnDeletionSent:    "PersistentVolumes",
 	wellknown.AnnDirectory:       "PersistentVolumes",
 	wellknown.AnnForgetOperation: "the Leases of operations",
 }

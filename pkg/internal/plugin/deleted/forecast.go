@@ -47,8 +47,17 @@ func unscheduledDeletion(kind, cause string) deletionForecast {
 	return deletionForecast{kind: kind, cause: cause}
 }
 
-// deletion predicts the deletion of the volume. The first case that applies wins.
+// deletion predicts the deletion of the volume, and names an earlier call that may have erased it.
 func (v *volume) deletion(now time.Time) deletionForecast {
+	forecast := v.nextDeletion(now)
+	if forecast.kind != deletionBegun && v.deletionSent() {
+		forecast.cause += "; its data may be gone, because " + waits.DescribeSent(v.pv)
+	}
+	return forecast
+}
+
+// nextDeletion predicts what happens to the volume from now on. The first case that applies wins.
+func (v *volume) nextDeletion(now time.Time) deletionForecast {
 	looksKept := v.state == reserved || guard.Retains(v.pv)
 	switch {
 	case v.state == terminating:

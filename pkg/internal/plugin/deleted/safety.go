@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -29,6 +30,9 @@ func noCountdown(now time.Time) safety {
 
 // safetyAt returns the safety of the volume in a snapshot that was read at the given time.
 func (v *volume) safetyAt(now time.Time) safety {
+	if v.deletionSent() { // Neither Retain nor a delay that was set afterwards undoes the call.
+		return safety{doubt: waits.DescribeSent(v.pv)}
+	}
 	// A terminating volume is safe because no deletion begins before the PV is Released, and
 	// undelete's write applies only to the version that was read.
 	if guard.Retains(v.pv) || v.state == terminating {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -169,6 +170,17 @@ func (v *volume) deletionBegun() bool {
 	// a reserved volume, any mark counts.
 	isReservedWithMark := v.state == reserved && v.pv.Annotations[wellknown.AnnDeletionBegun] != ""
 	return rebind.DeletionBegun(v.pv) || isReservedWithMark
+}
+
+// deletionSent reports whether the PV has the stamp of a DeleteVolume call that may have come after
+// its last release. Unlike the mark, that stamp prevents no rescue, and it stays on the PV.
+func (v *volume) deletionSent() bool {
+	if showsRelease(v.pv) || deletions.SentAt(v.pv).IsZero() {
+		return waits.SentSinceRelease(v.pv)
+	}
+	// A reservation has erased the time of the release, so only a receipt can show that the stamp is older.
+	wasReserved := (v.state == reserved && v.deletedClaim == nil) || v.isRescued()
+	return wasReserved && v.receipt().SafeUntil.IsZero()
 }
 
 // mayHaveUnseenDelay reports whether the sidecar's --delete-delay applies to the volume, and its
