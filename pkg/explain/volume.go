@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -70,6 +71,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 		expl.Status = StatusWaiting
 	}
 	x.noteRetention(ctx, expl)
+	expl.noteSentDeletion()
 
 	isWantedByOtherClaim := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isWantedByOtherClaim {
@@ -129,6 +131,7 @@ func (x *Explainer) volumeFacts(
 	}
 
 	events, eventsErr := x.observeEvents(ctx, &expl.Explanation, pv)
+	facts.Events = events
 	facts.Attempts = waits.Attempts{
 		Sidecar:   x.deleterHealth(ctx, pv, record),
 		Failure:   waits.LastFailure(events),
@@ -210,6 +213,9 @@ func (e *VolumeExplanation) setStatusFromVerdict(verdict guard.Verdict) {
 		e.Status = StatusIdle
 	case isHeldByGuard, e.wait.Reason == waits.ReasonNodeCleanup:
 		e.setStatusFromWait(e.wait)
+	case e.wait.Reason == waits.ReasonCachesLag && e.Answer == AnswerDelete:
+		e.Answer = AnswerWait
+		e.setStatusFromWait(e.wait)
 	}
 }
 
@@ -245,5 +251,18 @@ func (x *Explainer) noteRetention(ctx context.Context, expl *VolumeExplanation) 
 		claimRef := pv.Spec.ClaimRef
 		expl.addNotef("Deleting the PVC can erase the data. To see when, run %s",
 			hint.Plugin("explain -n %s %s", claimRef.Namespace, claimRef.Name))
+	}
+}
+
+// noteSentDeletion adds what an earlier DeleteVolume call means for a volume that isn't due now.
+func (e *VolumeExplanation) noteSentDeletion() {
+	if e.Answer == AnswerDelete {
+		return
+	}
+	if waits.SentSinceRelease(e.PV) {
+		e.addNotef("Its data may be gone: %s.", waits.DescribeSent(e.PV))
+	}
+	if waits.MayStillDelete(e.PV, time.Time{}, e.clock.Now()) {
+		e.addNotef("A new PVC with its directory or handle may have to wait: %s.", waits.DescribeHold(e.PV))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -175,7 +176,8 @@ func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
 
 func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 	pv.ManagedFields = nil
-	if waits.VolumeWaits(pv) {
+	// The driver may still be deleting a stamped volume, even if that has been rescued.
+	if waits.VolumeWaits(pv) || !deletions.SentAt(pv).IsZero() {
 		s.hasPendingDeletion = true
 	}
 	s.pvs[pv.Name] = pv

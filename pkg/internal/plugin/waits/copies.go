@@ -223,7 +223,7 @@ func (c copiedClaim) undeleteStep() string {
 // bindStep is for a Released volume with the reclaim policy Retain.
 func (c copiedClaim) bindStep() string {
 	var cautions string
-	if rebind.DeletionBegun(c.pv) {
+	if rebind.DeletionBegun(c.pv) || SentSinceRelease(c.pv) {
 		cautions += "The driver may have been asked to delete the volume before it got Retain, so check its files. "
 	}
 	if rebind.RestoredByVelero(c.claim) {

@@ -80,7 +80,7 @@ func (f ClaimFacts) wasAttemptedSince(since time.Time, failure *Failure) bool {
 }
 
 // waitFromEvent returns the wait that a deferral event announces. stillApplies is false if the event
-// names a PersistentVolume whose deletion is no longer pending.
+// names a PersistentVolume whose deletion is neither pending nor recently sent.
 func (f ClaimFacts) waitFromEvent(event *corev1.Event) (_ Wait, stillApplies bool) {
 	w := newWait(Transient, event.Reason, event.Message)
 	match := awaitedPVRegexp.FindStringSubmatch(event.Message)
@@ -91,12 +91,23 @@ func (f ClaimFacts) waitFromEvent(event *corev1.Event) (_ Wait, stillApplies boo
 
 	pvName := match[1]
 	deletion, isPending := f.Deletion(pvName)
-	w.Cause = "it gets the directory or handle of PersistentVolume " + pvName +
-		", and is waiting for the deletion of that volume"
-	if deletion.Level >= Failing {
+	w.Cause = "it gets the directory or handle of PersistentVolume " + pvName
+
+	// A call that was sent holds the PVC back even if the volume has been kept or rescued since.
+	isKept := !isPending || deletion.Level == Intended
+	if c := f.Cluster; isKept && c != nil && MayStillDelete(c.PVs[pvName], lastSeen(event), c.Now) {
+		w.Cause += ": " + DescribeHold(c.PVs[pvName])
+		return w, true
+	}
+
+	w.Cause += ", and is waiting for the deletion of that volume"
+	switch {
+	case deletion.Level >= Failing:
 		w.Level = Blocked
 		w.Cause += ", which is stuck: " + deletion.Cause
 		w.HeldBy = pvName
+	case deletion.Reason == ReasonCachesLag:
+		w.Cause += ", about which " + deletion.Cause
 	}
 	return w, isPending
 }

@@ -1,12 +1,14 @@
 package waits
 
 import (
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -23,6 +25,12 @@ import (
 // than the sidecar.
 const reasonTerminating = "Terminating"
 
+// ReasonCachesLag is the Reason of a deletion that waits until the sidecar's caches are up to date.
+const ReasonCachesLag = "CachesLag"
+
+// cachesLagPrefix begins the message of each event about such a wait.
+const cachesLagPrefix = "the deletion waits until the sidecar"
+
 // VolumeWaits reports whether a PersistentVolume, or the volume behind it, is waiting to be deleted.
 func VolumeWaits(pv *corev1.PersistentVolume) bool {
 	return pv.DeletionTimestamp != nil || volume.ShouldDelete(pv)
@@ -35,6 +43,8 @@ type VolumeFacts struct {
 	Volume  provisioning.Volume
 	Now     time.Time
 	Attempts
+	// Events are the events of the PersistentVolume, including the Normal ones. They are optional.
+	Events []*corev1.Event
 	// Attachments are the VolumeAttachments of the volume, including their status.
 	Attachments []*storagev1.VolumeAttachment
 	// Records are the sidecar's records of CreateVolume operations. They may include those of other
@@ -95,13 +105,39 @@ func (f *VolumeFacts) waitFromVerdict(verdict guard.Verdict, delay provisioning.
 		return newWait(Transient, verdict.Reason, verdict.Cause.Error())
 	}
 
-	// The guards permit the deletion, but the sidecar may know of a delay that the command can't see.
+	// The guards permit the deletion, but the sidecar may know of a cause that the command can't see.
+	if w, isLagging := f.waitForCaches(); isLagging {
+		return w
+	}
 	w := f.waitForSidecar()
 	mayHaveUnseenDelay := f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil
 	if w.Level == Transient && mayHaveUnseenDelay {
 		return newWait(Intended, ReasonUnknown, w.Cause+": it may be waiting for "+f.UnseenDelay)
 	}
 	return w
+}
+
+// waitForCaches returns the wait for the sidecar's caches, which only an event shows. isLagging is
+// false if there is no such event, or if something has happened to the volume since.
+func (f *VolumeFacts) waitForCaches() (_ Wait, isLagging bool) {
+	pv := f.Volume.PV
+	event := newestEvent(f.Events, "VolumeDelete")
+	if event == nil || !strings.HasPrefix(event.Message, cachesLagPrefix) {
+		return Wait{}, false
+	}
+	seenAt := lastSeen(event)
+	hasFailedSince := f.Failure.OfAttempt() && !f.Failure.Last.Before(seenAt)
+	if hasFailedSince || seenAt.Before(latest(releasedAt(pv), deletions.SentAt(pv))) {
+		return Wait{}, false
+	}
+
+	// No event marks the end of the wait, so the user gets the age of this one.
+	w := newWait(Transient, ReasonCachesLag, "the sidecar reported "+QuoteEvent(event, f.Now))
+	if f.Failure.OfAttempt() {
+		w.Level = Failing
+		w.Cause += ". Before that, an attempt failed: " + f.Failure.Message
+	}
+	return w, true
 }
 
 // waitForDetach returns why the volume is still attached to a node.
