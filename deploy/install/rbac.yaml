@@ -1,9 +1,12 @@
 # The rights for all features, and all that the manifests of external-provisioner grant, so that a rollback needs no
 # other role. For least privilege, use the files rbac-*.yaml in ../kubernetes instead.
+#
+# Don't name the ClusterRole or its binding csi-provisioner. Earlier builds granted all Secrets under that name, and an
+# upgrade must leave that grant in place, or DeleteVolume would be called without its Secret.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
-  name: csi-provisioner
+  name: csi-provisioner-runner
   labels:
     app.kubernetes.io/name: csi-provisioner
 rules:
@@ -41,16 +44,11 @@ rules:
 - apiGroups: [gateway.networking.k8s.io]
   resources: [referencegrants]
   verbs: [get, list, watch]
-# This allows reading every Secret in the cluster. Delete the rule if your StorageClasses name no Secrets, or grant it
-# only in their namespaces.
-- apiGroups: [""]
-  resources: [secrets]
-  verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
-  name: csi-provisioner
+  name: csi-provisioner-runner
   labels:
     app.kubernetes.io/name: csi-provisioner
 subjects:
@@ -59,7 +57,7 @@ subjects:
   namespace: default # set by kustomize
 roleRef:
   kind: ClusterRole
-  name: csi-provisioner
+  name: csi-provisioner-runner
   apiGroup: rbac.authorization.k8s.io
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -78,6 +76,10 @@ rules:
   verbs: [get]
 - apiGroups: [apps]
   resources: [replicasets]
+  verbs: [get]
+# For Secrets in other namespaces, see docs/install.md. The driver's container gets the same rights as the sidecar.
+- apiGroups: [""]
+  resources: [secrets]
   verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

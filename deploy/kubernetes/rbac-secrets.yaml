@@ -6,6 +6,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: external-provisioner-runner-secrets
+  labels:
+    app.kubernetes.io/component: secret-reader # lets `kubectl apply -l` create the role without the binding
 rules:
 - apiGroups: [""]
   resources: [secrets]

@@ -60,14 +60,14 @@ func TestDefaultRoleHasTheRightsOfUpstream(t *testing.T) {
 			kinds[right.String()] = object.GetKind()
 		}
 	}
-	local := []string{"leases.coordination.k8s.io", "csistoragecapacities.storage.k8s.io", "pods", "replicasets.apps"}
+	local := []string{"leases.coordination.k8s.io", "csistoragecapacities.storage.k8s.io", "pods", "replicasets.apps", "secrets"}
 	for resource, verbs := range upstreamRights {
 		for verb := range strings.FieldsSeq(verbs) {
 			right, want := verb+" "+resource, "ClusterRole"
-			if slices.Contains(local, resource) {
-				want = "Role"
-			} else if right == "list secrets" {
+			if right == "list secrets" {
 				want = "" // external-provisioner has it only in a comment, and does not use it
+			} else if slices.Contains(local, resource) {
+				want = "Role"
 			}
 			if kinds[right] != want {
 				t.Errorf("%s is granted by %q, want %q", right, kinds[right], want)

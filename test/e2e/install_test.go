@@ -95,11 +95,13 @@ func TestInstallTwoDrivers(t *testing.T) {
 	second := &environment{World: newWorld(t), t: t}
 	secondNamespace := second.Namespace + "-driver"
 	ws := manual.NewWorkstation(t, first.World)
-	ws.Values["NAMESPACE"] = secondNamespace
 
 	if output := ws.Run(ws.Command(page, "kubectl apply -k deploy/")); strings.Contains(output, "Warning") {
 		t.Error("the installation prints a warning")
 	}
+	ws.Values["NAMESPACE"], ws.Values["SECRET_NAMESPACE"] = name, first.Namespace
+	allowSecrets(ws, page)
+	ws.Values["NAMESPACE"] = secondNamespace
 	ws.Save(page, "second-driver/kustomization.yaml")
 	ws.Run(ws.Command(page, "kubectl apply -k second"))
 

@@ -1,5 +1,5 @@
-# Names the ClusterRole and its binding csi-provisioner:<namespace>. With equal names, the installation of a second
-# driver would take the rights of the first.
+# Names the ClusterRole and its binding csi-provisioner-runner:<namespace>. With equal names, the installation of a
+# second driver would take the rights of the first.
 apiVersion: builtin
 kind: ReplacementTransformer
 metadata:
