@@ -21,6 +21,30 @@ type history struct {
 	changes []change
 	current map[string][]Object
 	wakeUps map[string]chan struct{}
+	// oldestWatch and oldestList are the oldest versions that a new watch and an exact list may ask for.
+	oldestWatch, oldestList int
+}
+
+// ForgetWatchHistory refuses new watches from before now, as an API server does after a restart.
+func (t Transport) ForgetWatchHistory() {
+	h := t.store.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.oldestWatch = len(h.changes)
+}
+
+// Compact refuses exact lists from before now, as etcd does after a compaction.
+func (t Transport) Compact() {
+	h := t.store.history
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.oldestList = len(h.changes)
+}
+
+func (h *history) oldest() (watch, list int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.oldestWatch, h.oldestList
 }
 
 func (h *history) version() int {
@@ -58,7 +82,7 @@ func (h *history) since(resource string, version int) ([]change, <-chan struct{}
 	if h.wakeUps[resource] == nil {
 		h.wakeUps[resource] = make(chan struct{})
 	}
-	return h.changes[version:], h.wakeUps[resource]
+	return h.changes[min(version, len(h.changes)):], h.wakeUps[resource]
 }
 
 // at returns the objects that a resource had at a version.

@@ -14,7 +14,7 @@ import (
 )
 
 // Transport answers HTTP requests without a socket. All resources share one sequence of versions,
-// and a watch can start at any of them. Lists have one page.
+// and a watch or an exact list can ask for any of them, until a test drops the history. Lists have one page.
 type Transport struct{ *Server }
 
 // View decides how far the caches of one client lag behind, and learns what they are told.
@@ -65,6 +65,8 @@ func (t Transport) Serve(ctx context.Context, r *Request, view View) *http.Respo
 		err = apierrors.NewNotFound(r.Resource.GroupResource(), r.Name)
 	case r.Verb == "watch":
 		return t.watch(ctx, r, view)
+	case r.Verb == "list" && r.query.Get("resourceVersionMatch") == string(metav1.ResourceVersionMatchExact):
+		result, err = t.listExactly(r)
 	case r.Verb == "list":
 		result, err = t.list(r, t.listVersion(r, view))
 	default:
@@ -95,6 +97,19 @@ func (t Transport) listVersion(r *Request, view View) int {
 		return view.Cached(r.Resource.Resource, t.Version())
 	}
 	return t.Version()
+}
+
+func (t Transport) listExactly(r *Request) (runtime.Object, error) {
+	version, err := strconv.Atoi(r.query.Get("resourceVersion"))
+	switch _, oldest := t.store.history.oldest(); {
+	case err != nil, version == 0:
+		return nil, apierrors.NewBadRequest("an exact list needs a resource version")
+	case version < oldest:
+		return nil, apierrors.NewResourceExpired("the resource version is too old")
+	case version > t.Version():
+		return nil, apierrors.NewTimeoutError("the resource version is too large", 0)
+	}
+	return t.list(r, version)
 }
 
 func (t Transport) list(r *Request, version int) (runtime.Object, error) {

@@ -36,12 +36,16 @@ func (t Transport) watch(ctx context.Context, r *Request, view View) *http.Respo
 	}
 	w.version, _ = strconv.Atoi(r.query.Get("resourceVersion"))
 	initial := t.listVersion(r, view)
+	oldest, _ := w.history.oldest()
 
 	go func() {
 		defer writer.Close()
 		defer context.AfterFunc(ctx, func() { writer.CloseWithError(ctx.Err()) })()
 		if w.version == 0 || r.IsStreamingList() {
 			w.sendState(initial)
+		} else if w.version < oldest {
+			w.send(watch.Error, &apierrors.NewResourceExpired("too old resource version").ErrStatus)
+			return
 		}
 		w.follow(ctx)
 	}()
