@@ -20,7 +20,8 @@ type Cleanup struct {
 }
 
 // SetCleanup stores a call in the record of the claim's operation, and returns the call that was there.
-// If the call is newer than that one, SetCleanup waits for the write as long as Rewrite would.
+// It waits for the write as long as Rewrite would. The removal of a call is awaited too, because the
+// record of an ended operation stays for a moment, and a crash would then hold the claim for minutes.
 func (s *Store) SetCleanup(ctx context.Context, claim types.UID, cleanup Cleanup) (previous Cleanup) {
 	s.mu.Lock()
 	e := s.entries[claim]
@@ -33,7 +34,7 @@ func (s *Store) SetCleanup(ctx context.Context, claim types.UID, cleanup Cleanup
 	}
 	s.unlock()
 
-	if e != nil && cleanup.SentAt.After(previous.SentAt) {
+	if e != nil && cleanup != previous {
 		s.await(ctx, e, false /* isFirstCall */, func(error) {})
 	}
 	return previous

@@ -98,9 +98,9 @@ func unsetFields(sample any) (paths []string) {
 // A field that is added to a plan or an operation must survive a restart, or be listed here with a reason.
 func TestGoldenSampleFillsEveryField(t *testing.T) {
 	want := []string{
-		"Class.Namespace",         // A StorageClass has none.
-		"TopologyReduced",         // TestLongTopologyIsReduced covers it.
-		"ClassDigest", "Progress", // TestStatusFormat covers them.
+		"Class.Namespace",                    // A StorageClass has none.
+		"TopologyReduced",                    // TestLongTopologyIsReduced covers it.
+		"ClassDigest", "Progress", "Cleanup", // TestStatusFormat covers them.
 		"Takeover", // It describes the process that reads the Lease.
 	}
 	if got := unsetFields(full()); !slices.Equal(got, want) {

@@ -35,6 +35,10 @@ func TestStatusFormat(t *testing.T) {
 			RequestedAt: at, Open: true, CutOff: true, Replaced: true, WaitingSince: at, OrphanedSince: at, Unattended: true,
 		}},
 		"v1-status-finished.json": {Claim: "claim-uid", Progress: provisioning.Progress{RequestedAt: at, CutOff: true, EndsAt: at.Add(3 * time.Minute)}},
+		"v1-status-versions.json": {Claim: "claim-uid", Versions: provisioning.Versions{PVs: "1200", Claims: "1207"}, Progress: provisioning.Progress{
+			RequestedAt: at, Unattended: true, HistoryLost: true,
+		}},
+		"v1-status-cleanup.json": {Claim: "claim-uid", RequestedAt: at, Cleanup: Cleanup{Handle: "vol-1", SentAt: at, Until: at.Add(190 * time.Second)}},
 		"v1-status-replaced.json": {Claim: "claim-uid", Progress: provisioning.Progress{
 			RequestedAt: at, Replaced: true, ClassReplaced: true, TopologyReplaced: true, ReplacementReported: true,
 		}},
