@@ -24,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
@@ -104,13 +105,17 @@ func (b *builder) volumeControllers(
 	if err != nil {
 		return nil, nil, err
 	}
+	records := b.operationsConfig()
+	records.Versions = b.informers.Versions
+	pvHistory := history.Reader{Client: b.clients.Caches, Owns: b.reader.Instance().Owns}
 	creation, err := provisioner.New(provisioner.Config{
 		Parts:         parts,
 		Informers:     b.informers,
 		Driver:        b.driver,
 		LeaseEvents:   b.recorder(),
 		Pod:           b.pod(),
-		Operations:    b.operationsConfig(),
+		Operations:    records,
+		History:       history.NewInquirer(pvHistory.Existed),
 		SnapshotPolls: b.clients.SnapshotPolls,
 		Ownership:     ownership,
 		MayCall:       b.mayCall,

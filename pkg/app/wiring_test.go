@@ -354,6 +354,7 @@ func wantedWiring(s setup) wiring {
 		"LeaseEvents":   driverEvents,
 		"Pod":           pod,
 		"Operations":    "operations.Config",
+		"History":       "history.Inquirer",
 		"SnapshotPolls": "SnapshotPolls client",
 		"Ownership":     when(onNode, "nodedeployment.Ownership"),
 		"MayCall":       "app.builder.mayCall",
@@ -388,6 +389,7 @@ func wantedWiring(s setup) wiring {
 		"Exclusive":              when(elected, yes),
 		"ForeignLeaderSince":     closure,
 		"SamePod":                "host.Holder.Replaces",
+		"Versions":               "cluster.Informers.Versions",
 		"ReadOnly":               when(!s.has("--operation-leases"), yes),
 		"SharesElectionPriority": unset, // See TestKubeconfigReachesTheClients.
 		"KeepsConnection":        when(!onNode, yes),

@@ -124,10 +124,6 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 	}
 }
 
-func (m Machine) reportUnattended(plan *Plan, handle string) Report {
-	return m.reportSavedWithRetain(plan, handle, ErrUnattended)
-}
-
 func (m Machine) reportSavedWithRetain(plan *Plan, handle string, cause error) Report {
 	return Report{
 		Plan:   plan,

@@ -36,7 +36,7 @@ func TestReportsAdviseNoDeletionOfASharedDirectory(t *testing.T) {
 	t.Parallel()
 	for share, advises := range map[string]bool{"common": false, "${pv.metadata.name}": true} {
 		plan := &Plan{Request: &csi.CreateVolumeRequest{Name: "v", Parameters: map[string]string{"containerName": share}}}
-		for _, r := range []Report{machine.LookFor(plan, ReportFailed, "why"), machine.reportUnattended(plan, "vol-123"), machine.reportRetained(plan, "vol-123")} {
+		for _, r := range []Report{machine.LookFor(plan, ReportFailed, "why"), machine.reportSavedWithRetain(plan, "vol-123", ErrUnattended), machine.reportRetained(plan, "vol-123")} {
 			if strings.Contains(strings.ToLower(r.Event.Message), "delete") != advises {
 				t.Errorf("container %s: %s", share, r.Event.Message)
 			}

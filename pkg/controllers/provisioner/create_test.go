@@ -222,8 +222,10 @@ func withMetadata(cfg *setup) {
 func TestUnansweredRequestIsRepeatedUnchanged(t *testing.T) {
 	t.Parallel()
 	for name, meanwhile := range map[string]func(w *world){
-		"the class is gone":       func(w *world) { w.remove(w.api.Class("fast")) },
-		"the class names another": func(w *world) { w.put(fixture.Class("fast").Provisioner("other").Obj()) },
+		"the class and the claim are gone": func(w *world) {
+			w.remove(w.api.Class("fast"))
+			w.remove(w.live("c"))
+		},
 		"the annotation is gone": func(w *world) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) {
 				delete(claim.Annotations, wellknown.AnnStorageProvisioner)

@@ -135,7 +135,12 @@
 //
 // A recovered operation is unattended if its Lease wasn't written for 15 minutes, or if another program has
 // been the leader since (operations/classify.go). That program may have given the volume to the PVC, so row
-// 8 saves the PV with Retain, and the report is "unattended".
+// 8 saves the PV with Retain, and the report is "unattended". A clone or restore is reported in row 3
+// instead, because a repeat could overwrite the files.
+//
+// Even a recent record can be outdated. So before row 3, a recovered operation whose PVC is gone asks
+// whether its PV has existed (resume_history.go). If so, it ends without a call. If nobody can tell, it
+// is unattended.
 //
 // If no Lease could be written, the calls are the same, but the deleter has no record to wait for. A shutdown
 // makes at most one more call, and otherwise reports "unrecorded" (stop.go). A crash then loses the
@@ -150,6 +155,7 @@
 //   - report.go tells the administrator about a volume that may be left behind, and why an orphan fails.
 //   - node.go handles a selected node that is full, gone, or that of another instance.
 //   - resume.go takes over the operations of an earlier process, and resume_marker.go those of a pre-release.
+//     resume_history.go finds out whether such an operation had already finished.
 //   - stop.go finishes operations during a shutdown.
 //
 // # Features

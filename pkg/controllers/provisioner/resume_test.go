@@ -85,6 +85,7 @@ func TestRecordedRequestIsSentUnchanged(t *testing.T) {
 		w.die()
 		w.cfg.Settings.VolumeNamePrefix, w.cfg.Settings.ExtraCreateMetadata, w.cfg.Settings.DefaultFSType = "other", true, "xfs"
 		w.remove(w.api.Class("fast"))
+		w.remove(w.live("c"))
 		w.start()
 		w.pass(time.Second)
 		calls := w.driver.createCalls()

@@ -10,8 +10,10 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -39,10 +41,20 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		return c.step(ctx, p, provisioning.PVExists{Name: pv.Name})
 	}
 
+	// The PersistentVolume may be missing because a user has removed it, and has kept its volume.
+	answer := c.askHistory(ctx, state.Operation, claim)
+	if answer == history.Pending {
+		return loop.Wait()
+	}
+	if answer == history.Existed {
+		return c.endOutdated(ctx, p)
+	}
+
 	// The standing says whether the claim still needs the volume (Living), no longer needs it
 	// (Orphaned), or is waiting for a node.
 	class := c.reader.ServedClass(recordedPlan.Class.Name)
 	input := provisioning.Observed{Standing: provisioning.StandingOf(recordedPlan, claim, class, c.node)}
+	input.HistoryLost = answer == history.Lost
 	switch {
 	case input.Standing == provisioning.Orphaned:
 		if end := c.endOfOrphan(ctx, state.Operation); end != nil {
@@ -51,6 +63,8 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		input.Changed = recordedPlan.ClassChanged(class)
 	case input.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
+	case class == nil:
+		input.Err = missingClass(recordedPlan)
 	case state.Calls.LastInvalid && c.sharing.HasEarlierName(state.Plan):
 		// The driver has rejected the request as invalid, so the volume may get the name that the
 		// current flags produce. After any other answer the name must stay, or a volume could leak.
@@ -76,6 +90,14 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: input.Err})
 	}
 	return c.step(ctx, p, input)
+}
+
+// missingClass returns the error that holds back the calls for a living claim. An administrator may have
+// deleted the class because it names existing storage, which the claim would get and later erase.
+func missingClass(plan *provisioning.Plan) error {
+	return provisioning.WithReason(provisioning.ReasonClassMissing, outcome.With(outcome.Unchanged, fmt.Errorf(
+		"StorageClass %q does not exist for this driver, so the request for volume %q is not repeated. Restore the class, or delete the PVC",
+		plan.Class.Name, plan.VolumeName())))
 }
 
 // endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is

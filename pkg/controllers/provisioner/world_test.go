@@ -23,6 +23,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -88,6 +89,8 @@ type world struct {
 	silent bool
 	// verbosity is that of their log otherwise.
 	verbosity int
+	// pvExisted stands for the history of PersistentVolumes. It is needed if records have versions.
+	pvExisted func(context.Context, history.Question) (bool, error)
 }
 
 // leaseNamespace is the namespace of the driver.
@@ -137,6 +140,7 @@ func (w *world) start() {
 	if w.c, w.deleter, err = build(cfg, w.api); err != nil {
 		w.Fatal(err)
 	}
+	w.c.history = history.NewInquirer(w.pvExisted)
 	w.logger = ktesting.NewLogger(w, ktesting.NewConfig(ktesting.Verbosity(w.verbosity), ktesting.BufferLogs(true)))
 	if w.silent {
 		w.logger = klog.Logger{}
