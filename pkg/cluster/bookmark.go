@@ -30,7 +30,7 @@ const (
 // watch finds the last change to this resource, and a cache that has that change has caught up.
 func (c *Cache) catchUpByBookmark(ctx context.Context, target string) {
 	// A watch without a specific version would start from the present, and so hide deletions.
-	cached := c.GetIndexer().LastStoreSyncResourceVersion()
+	cached := c.version()
 	if cached == "" || cached == anyVersion || isAtLeast(cached, target) {
 		return
 	}
@@ -92,6 +92,8 @@ func (c *Cache) lastChangeBetween(ctx context.Context, from, target string) (str
 	return target, nil // A change has reached target, so the cache gets there without a bookmark.
 }
 
+var errWatchEnded = errors.New("the watch has ended")
+
 // nextEvent returns the type and the resource version of the next change or bookmark.
 func nextEvent(ctx context.Context, w watch.Interface) (watch.EventType, string, error) {
 	select {
@@ -99,7 +101,7 @@ func nextEvent(ctx context.Context, w watch.Interface) (watch.EventType, string,
 		return "", "", context.Cause(ctx)
 	case event, open := <-w.ResultChan():
 		if !open {
-			return "", "", errors.New("the watch has ended")
+			return "", "", errWatchEnded
 		}
 		object, isObject := event.Object.(metav1.Object)
 		if !isObject {

@@ -102,8 +102,10 @@ type Cache struct {
 	listedAnyVersion atomic.Bool
 	// distrusted means that the cache was ahead of the API server, and has not listed since.
 	distrusted atomic.Bool
-	// latestWatch is kept so that distrust can stop it.
+	// latestWatch is kept so that distrust and restartWatch can stop it.
 	latestWatch atomic.Pointer[watch.Interface]
+	// restartedAt is the version at which restartWatch last acted. Only the running check uses it.
+	restartedAt string
 	// justListed means that the next watch continues from a list.
 	justListed atomic.Bool
 	// runCtx is the context of RunWithContext, whose logger reports panics. It is stored because

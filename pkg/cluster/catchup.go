@@ -42,18 +42,16 @@ func (i *Informers) CatchUp(ctx context.Context) {
 	reading.Wait()
 }
 
-// StartFromWatchCache takes the first lists of claims and PersistentVolumes from the API server's
-// watch cache. It is for a process that uses leader election, whose caches must catch up after the
-// election in any case. A consistent list would prove nothing in that process, and takes many round
-// trips to a slow etcd. Call it before Run.
+// StartFromWatchCache lets the first list of claims come from the API server's watch cache if a
+// consistent one would take many round trips to etcd. It is for a process that uses leader election,
+// whose caches must catch up after the election in any case. Call it before Run.
+//
+// The list of PVs is always consistent. Only that cache can find a PV that was named under earlier
+// flags, so a stale list could give its claim a second volume.
 func (i *Informers) StartFromWatchCache() {
+	// An API server that supports streaming lists serves consistent lists from its cache too. So claims
+	// get a consistent list, unless the cache of classes, which is the quickest to find out, can't stream.
 	i.claims.startsFromWatchCache = true
-	i.pvs.startsFromWatchCache = true
-
-	// Claims are an exception. The sidecar learns only from its cache that a claim asks for a
-	// released volume by name, so a stale list could let that volume be deleted. An API server that
-	// supports streaming lists serves consistent lists from its cache too. So claims get a
-	// consistent list, unless the cache of classes, which is the quickest to find out, can't stream.
 	i.claims.consistentUnless = i.classes.cannotStream
 }
 
@@ -96,7 +94,7 @@ func (i *Informers) CaughtUp(resource Resource) bool {
 	case !c.HasSynced(), c.distrusted.Load():
 		return false
 	}
-	return !i.mayBeStale(c) || c.catchUp.reached(c.GetIndexer().LastStoreSyncResourceVersion)
+	return !i.mayBeStale(c) || c.catchUp.reached(c.version)
 }
 
 // catchUp compares the resource version of a cache with a target, which is the version that the API

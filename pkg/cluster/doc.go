@@ -37,6 +37,7 @@
 //   - ahead.go notices a cache that is ahead of the API server, as after a restore of etcd.
 //   - catchup.go tells a new leader when a cache has its predecessor's writes, and bookmark.go finds
 //     that out sooner.
+//   - recent.go shows on request that the caches are recent, and recentcheck.go checks one of them.
 //
 // # Special queries
 //

@@ -164,7 +164,7 @@ func TestOnlyTheFirstListsOfACentralSidecarArePlain(t *testing.T) {
 		},
 		"with leader election": {
 			isElected: true,
-			wantFirst: oneListEach(consistentList, watchCacheList, consistentList),
+			wantFirst: oneListEach(consistentList, consistentList, consistentList),
 		},
 		"on a node": {
 			cfg:       InformersConfig{NoStandby: true, FromWatchCache: true},

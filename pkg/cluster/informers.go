@@ -78,6 +78,8 @@ type Informers struct {
 	noStandby bool
 	// ahead tells Supervise that a cache is ahead of the API server, as after a restore of etcd.
 	ahead chan error
+
+	recency recency
 }
 
 // NewInformers returns the caches. Call Run to start them.
@@ -108,6 +110,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		pvsByHandle: byHandle,
 		noStandby:   cfg.NoStandby,
 		ahead:       make(chan error, 1),
+		recency:     recency{requests: make(chan struct{}, 1)},
 		claims: newCache(CacheConfig{
 			Name: "persistentvolumeclaims", Example: &corev1.PersistentVolumeClaim{}, Client: cfg.Client, Resync: cfg.Resync,
 			Trim: trim.claim, Indexers: indexers(claimsByUID, claimsBySource, waitingClaimsBySource, claimsByVolumeName),
@@ -210,6 +213,7 @@ func (i *Informers) Run(ctx context.Context) {
 			c.RunWithContext(ctx)
 		})
 	}
+	watches.Go(func() { i.checkOnRequest(ctx) })
 	if i.grants != nil {
 		watches.Go(func() { i.grants.RunWithContext(ctx) })
 		watches.Go(func() { loop.Restart(ctx, "grants", i.reportGrants) })

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 )
 
 // adaptWatches is HTTP middleware for requests to the API server. It turns off the compression of
@@ -23,7 +24,7 @@ func adaptWatches(next http.RoundTripper, r *http.Request) (*http.Response, erro
 	if err != nil {
 		return nil, err
 	}
-	response.Body = resumableBody{response.Body}
+	response.Body = &resumableBody{ReadCloser: response.Body}
 	return response, nil
 }
 
@@ -38,12 +39,23 @@ const closedAfterFailedWrite = "http2: client connection force closed"
 //
 // If a connection is dropped because it has been silent, its error isn't replaced. Detecting silence
 // takes longer than shortOutage, and after an outage of that length a cache must list again.
-type resumableBody struct{ io.ReadCloser }
+//
+// A watch that this process has stopped in order to restart it is resumed too.
+type resumableBody struct {
+	io.ReadCloser
+	closed atomic.Bool
+}
+
+// Close implements io.Closer.
+func (b *resumableBody) Close() error {
+	b.closed.Store(true)
+	return b.ReadCloser.Close()
+}
 
 // Read implements io.Reader.
-func (b resumableBody) Read(p []byte) (int, error) {
+func (b *resumableBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if err != nil && strings.Contains(err.Error(), closedAfterFailedWrite) {
+	if err != nil && (b.closed.Load() || strings.Contains(err.Error(), closedAfterFailedWrite)) {
 		return n, io.ErrUnexpectedEOF
 	}
 	return n, err

@@ -38,3 +38,15 @@ func TestOnlyAClosedConnectionResumesAWatch(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedWatchIsResumed(t *testing.T) {
+	t.Parallel()
+	reader, _ := io.Pipe()
+	body := &resumableBody{ReadCloser: reader}
+	if err := body.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := body.Read(make([]byte, 1)); !utilnet.IsProbableEOF(err) {
+		t.Errorf("the error is %v, after which client-go may list again", err)
+	}
+}
