@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 )
 
@@ -39,7 +40,7 @@ type boundPV struct {
 func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
 	isBound := pv.Status.Phase == corev1.VolumeBound && pv.Spec.ClaimRef != nil
 	hasOurHandle := t.handle(pv) == pv.Spec.CSI.VolumeHandle
-	return isBound && hasOurHandle && pv.DeletionTimestamp == nil
+	return isBound && hasOurHandle && pv.DeletionTimestamp == nil && !deletions.MayHaveBegun(pv)
 }
 
 // newBoundPV converts a result of trimmedPV. It clears fields of pv, which must not be used afterwards.

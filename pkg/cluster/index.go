@@ -8,9 +8,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // index finds the objects of a cache by a value, such as their UID.
@@ -107,11 +107,11 @@ var pvsByPath = index{"path", func(obj any) string {
 	return ""
 }}
 
-// releasedPVsByPath is like pvsByPath, but has only the volumes that should be deleted. A boundPV is
-// in use, so it is always left out.
+// releasedPVsByPath is like pvsByPath, but has only the volumes whose deletion may have begun. A boundPV
+// is simply in use, so it is always left out.
 var releasedPVsByPath = pvIndex("releasedPath",
 	func(pv *corev1.PersistentVolume) string {
-		if !volume.ShouldDelete(pv) {
+		if !deletions.MayHaveBegun(pv) {
 			return ""
 		}
 		return directory.OfPV(pv).Path

@@ -87,7 +87,7 @@ func (i *Informers) PVsByPath(path string) []*corev1.PersistentVolume {
 	return i.pvs.find(pvsByPath, path, asPV)
 }
 
-// ReleasedPVsByPath is like PVsByPath, but returns only those whose volume should be deleted.
+// ReleasedPVsByPath is like PVsByPath, but returns only those whose deletion may have begun.
 func (i *Informers) ReleasedPVsByPath(path string) []*corev1.PersistentVolume {
 	return i.pvs.find(releasedPVsByPath, path, asPV)
 }

@@ -114,6 +114,8 @@ func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
 var neededAnnotations = append(guard.Annotations(),
 	// These name the Secret for DeleteVolume.
 	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
+	// This tells of a DeleteVolume call that may still be running.
+	wellknown.AnnDeletionSent,
 	// This distinguishes a volume that Kubernetes has bound from one that the sidecar has given to a
 	// recreated claim.
 	storagehelpers.AnnBoundByController,

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 )
 
@@ -119,7 +120,7 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 		case cached == nil || !sameVersion(cached, pv):
 			pv.ManagedFields = nil
 			list.others.Add(r.VolumeOf(pv.DeepCopy())) // The copy lets the page of the list be freed.
-		case cached.Status.Phase == corev1.VolumeBound:
+		case cached.Status.Phase == corev1.VolumeBound && !deletions.MayHaveBegun(cached):
 			list.cached.Insert(cached.Name)
 		default:
 			list.others.Add(r.VolumeOf(cached))

@@ -10,10 +10,10 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // deletionIndexes is implemented by a Cache that has the indexes for the guards, which are the
@@ -67,8 +67,8 @@ func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentV
 	return pvs
 }
 
-// ReleasedSharing looks in the opposite direction from Sharing. It returns the volumes that are to
-// be deleted (volume.ShouldDelete), and whose deletion may erase the data of vol. It is fast even
+// ReleasedSharing looks in the opposite direction from Sharing. It returns the volumes whose deletion
+// may have begun (deletions.MayHaveBegun), and may erase the data of vol. It is fast even
 // if thousands of bound volumes share one directory.
 func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume {
 	pvs := r.Cache.PVsByHandle(vol.Handle)
@@ -79,7 +79,7 @@ func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume 
 }
 
 func (r *Reader) filterReleasedSharing(vol provisioning.Volume, pvs []*corev1.PersistentVolume) []provisioning.Volume {
-	released := slices.DeleteFunc(pvs, func(pv *corev1.PersistentVolume) bool { return !volume.ShouldDelete(pv) })
+	released := slices.DeleteFunc(pvs, func(pv *corev1.PersistentVolume) bool { return !deletions.MayHaveBegun(pv) })
 	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(vol) })
 }
 
@@ -137,7 +137,7 @@ func (r *Reader) CurrentReleasedSharing(ctx context.Context, vol provisioning.Vo
 		return r.ReleasedSharing(vol), nil
 	}
 
-	// listed.cached has only Bound PVs, so listed.others is enough.
+	// listed.cached has only Bound PVs without a stamp, so listed.others is enough.
 	return r.filterReleasedSharing(vol, listed.others.Candidates(vol)), nil
 }
 

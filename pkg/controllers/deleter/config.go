@@ -2,6 +2,7 @@ package deleter
 
 import (
 	"context"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -30,17 +31,14 @@ type VolumeDriver interface {
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
 }
 
-// Informers register event handlers. A handler is also called for each object that already exists.
+// Informers register event handlers, and tell whether the caches are recent. They are implemented by
+// cluster.Informers, which documents the methods.
 type Informers interface {
 	OnPV(cluster.Handler[*corev1.PersistentVolume]) (synced func() bool, err error)
 	OnClass(cluster.Handler[*storagev1.StorageClass]) (synced func() bool, err error)
 	OnAttachment(cluster.Handler[*storagev1.VolumeAttachment]) (synced func() bool, err error)
-}
-
-// claimEvents is implemented by Informers that also watch PVCs.
-type claimEvents interface {
 	OnClaimChange(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
-}
 
-// Run finds claimEvents by a type assertion. This check keeps that assertion from failing silently.
-var _ claimEvents = (*cluster.Informers)(nil)
+	RecentAsOf() time.Time
+	AwaitRecent(ctx context.Context, since time.Time) error
+}

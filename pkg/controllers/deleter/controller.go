@@ -147,10 +147,7 @@ func (c *Controller) Run(stopCtx, workCtx context.Context) error {
 	_, errPV := c.informers.OnPV(c.onPV)
 	// watchClasses stores state for PVs, so it must follow OnPV, whose handler frees that state.
 	errClass := c.watchClasses(stopCtx)
-	var errClaim error
-	if claimInformer, ok := c.informers.(claimEvents); ok {
-		_, errClaim = claimInformer.OnClaimChange(c.onClaim)
-	}
+	_, errClaim := c.informers.OnClaimChange(c.onClaim)
 	if err := errors.Join(errClass, errAttachment, errPV, errClaim); err != nil {
 		return fmt.Errorf("deleter: %w", err)
 	}

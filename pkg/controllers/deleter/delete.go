@@ -55,7 +55,13 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 	if !cacheHasMark {
 		return c.handleWait(ctx, prepared.pv, cacheLags), false
 	}
-	if !c.cachesStillPermit(prepared.pv) { // The next attempt starts from what the caches show now.
+	if needsStamp(live.facts.Volume) {
+		if err := c.stampDeletion(ctx, livePV); err != nil {
+			return c.handleVolumeError(ctx, prepared.pv, err), false
+		}
+	}
+	if c.hasOutlastedCheck(prepared) || !c.cachesStillPermit(prepared.pv) {
+		// The next attempt starts from what the caches show then.
 		return loop.RequeueAfter(0), false
 	}
 

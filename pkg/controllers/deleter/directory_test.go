@@ -137,11 +137,11 @@ func TestClaimStopsWaitingForACallThatIsNotRepeated(t *testing.T) {
 					change(changed)
 					w.update(changed)
 
-					if w.pass(4*timeout - changedAt - time.Second); awaited() != "pv" {
-						w.Error("the claim does not wait for three timeouts after the call was cut off")
+					if w.pass(19*timeout - changedAt - time.Second); awaited() != "pv" {
+						w.Error("the claim does not wait for 18 timeouts after the call was cut off")
 					}
 					if w.pass(2 * time.Second); awaited() != "" {
-						w.Error("the claim still waits, more than three timeouts after the last call")
+						w.Error("the claim still waits, more than 18 timeouts after the last call")
 					}
 					w.wantCalls(1)
 				})

@@ -21,6 +21,8 @@
 //   - twins.go: a twin, which is another volume with the same handle or directory, has the data.
 //     The PV is then removed without a call. live_twins.go reads the twins from the API server.
 //   - mark.go: a recreated PVC could get the volume back, so the PV is marked before the call.
+//   - lag.go: the cache still has the volume's PVC, or the deletion is late and the caches may be stale.
+//   - stamp.go: a new PVC could get the same directory or handle, so the call is recorded on the PV.
 //   - retry.go: a request or the call has failed.
 //   - vanished.go: a PV without the finalizer is removed before its volume, which is then reported.
 //   - stop.go: the process stops between the call and the removal of the PV.
@@ -31,7 +33,9 @@
 // c.deletions tell it when to wait:
 //
 //   - Begin and End enclose a DeleteVolume call. If that gets no response, PVCs wait for its repeat.
-//   - Missed says that the repeat isn't coming for now.
+//   - Expect says that only a lagging watch holds up the first call, and Delayed that one holds up a repeat.
+//   - Inherit says that an earlier process has sent a call.
+//   - Missed says that no call is coming for now.
 //   - Idle also says that no earlier process can have begun to delete the volume.
 //   - Forget says that the PV is gone, or no longer released.
 //

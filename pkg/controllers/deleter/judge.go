@@ -103,7 +103,7 @@ func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.C
 
 // cachedObjects are the caches, with methods that leave out the PVC of the volume being judged. The
 // PVC cache often still has that PVC when the PV cache already shows the release. So only the API
-// server is asked whether the PVC still exists.
+// server is asked whether the PVC still exists, and lag.go waits until the cache agrees.
 type cachedObjects struct {
 	guard.Objects
 	provisioner provisioner

@@ -3,6 +3,7 @@ package deleter
 import (
 	"context"
 	"errors"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -45,7 +46,10 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 
 // retry records that pv is backing off, and returns the result for another attempt after the backoff.
 func (c *Controller) retry(pv *corev1.PersistentVolume) loop.Result {
-	c.states.update(pv.UID, pv.Name, func(s *state) { s.backingOff = true })
+	c.states.update(pv.UID, pv.Name, func(s *state) {
+		s.backingOff = true
+		s.waitingSince = time.Time{}
+	})
 	return c.nextBackoff(pv)
 }
 

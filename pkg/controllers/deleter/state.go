@@ -36,12 +36,18 @@ type state struct {
 
 // releaseState is the part of the state that is reset when the PV is released again.
 type releaseState struct {
-	// seen is set at the release, only to make the state non-empty. Empty states aren't stored, and
-	// the controller finds the released PVs by their states.
-	seen bool
+	// seenAt is when this process saw the release. It also makes the state non-empty. Empty states
+	// aren't stored, and the controller finds the released PVs by their states.
+	seenAt time.Time
+	// claimIsGone is set once the API server has shown that the cached PVC of the volume is outdated.
+	claimIsGone bool
+	// dueAt is when the deletion began to wait for a check of the caches, or zero if it doesn't wait.
+	dueAt time.Time
+	// startedOver is set if the last attempt took too long to rely on the caches.
+	startedOver bool
 	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
 	keptFor *guard.Twin
-	// waitingSince is when the deletion first had to wait for other work of this process, or zero.
+	// waitingSince is when the deletion began to wait for other work of this process, or zero.
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.
 	awaitedRetries int

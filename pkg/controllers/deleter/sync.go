@@ -70,6 +70,9 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if pvState.gaugeStatus == delayed {
 		c.setGaugeStatus(pv, inProgress)
 	}
+	if err := c.awaitCaches(ctx, pv, cached); err != nil {
+		return c.handleLag(ctx, pv, err)
+	}
 	return c.readAndAct(ctx, pv, cached)
 }
 
@@ -108,6 +111,9 @@ func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume
 	if err != nil {
 		c.deletions.Missed(pv.UID) // This attempt won't repeat the call.
 		return c.handleVolumeError(ctx, pv, err)
+	}
+	if c.claimLags(prepared.objects) {
+		return c.handleLag(ctx, pv, errClaimCached)
 	}
 
 	if cached.Action == guard.Delete {

@@ -3,6 +3,7 @@ package deleter
 import (
 	"cmp"
 	"context"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -34,6 +35,7 @@ func (c *Controller) onPV(oldPV, newPV *corev1.PersistentVolume) {
 		c.queueWaitingFor(cmp.Or(newPV, oldPV).UID)
 	}
 	if newPV == nil {
+		c.endStampIfDeleted(oldPV)
 		c.forget(oldPV)
 		c.holders.Forget(c.reader.VolumeOf(oldPV))
 		return
@@ -42,13 +44,14 @@ func (c *Controller) onPV(oldPV, newPV *corev1.PersistentVolume) {
 	if c.reader.HandleOf(newPV) != "" {
 		// Even a PV that another provisioner deletes may be the twin of one of ours.
 		c.noteRelease(oldPV, newPV)
+		c.inheritStamp(newPV)
 	}
 
 	if !c.settings.OursPV(newPV) {
 		return
 	}
 	c.protector.OnPV(oldPV, newPV)
-	if !volume.ShouldDelete(newPV) {
+	if !volume.ShouldDelete(newPV) || isOnlyStamped(oldPV, newPV) {
 		return
 	}
 
@@ -86,7 +89,7 @@ func (c *Controller) noteRelease(oldPV, newPV *corev1.PersistentVolume) {
 	}
 	c.protector.OnRelease(oldPV, newPV)
 	c.states.update(newPV.UID, newPV.Name, func(s *state) {
-		s.releaseState = releaseState{seen: true}
+		s.releaseState = releaseState{seenAt: time.Now()}
 		s.gaugeStatus = inProgress
 	})
 }
@@ -151,8 +154,13 @@ func (c *Controller) onClass(oldClass, newClass *storagev1.StorageClass) {
 	}
 }
 
-// onClaim queues a released PV when another PVC that names it in volumeName is created or deleted.
+// onClaim queues a released PV that waits for its own PVC to leave the cache. It also queues one when
+// another PVC that names it in volumeName is created or deleted.
 func (c *Controller) onClaim(oldClaim, newClaim *corev1.PersistentVolumeClaim) {
+	if newClaim == nil {
+		c.queueWaitingFor(oldClaim.UID)
+	}
+
 	claim := cmp.Or(newClaim, oldClaim)
 	if isUpdate := oldClaim != nil && newClaim != nil; isUpdate || claim.Spec.VolumeName == "" {
 		return

@@ -23,6 +23,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/client-go/kubernetes"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
@@ -48,6 +49,8 @@ var pvResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
 type world struct {
 	*testing.T
 	client *fakeapi.Server
+	// link, if set before fill, connects the caches to the API server by HTTP; see inLinkedWorld.
+	link *link
 	// takeover, if set before fill, means that the caches never catch up.
 	takeover bool
 	// answer is what the driver does for a volume. Default: succeed.
@@ -162,9 +165,13 @@ func (w *world) fillAndFreeze() {
 }
 
 func (w *world) fill() {
+	var client kubernetes.Interface = w.client
+	if w.link != nil {
+		client = w.link.client()
+	}
 	var err error
 	w.informers, err = cluster.NewInformers(cluster.InformersConfig{
-		Client: w.client, Driver: driverName, OptionalAttachments: true, NoStandby: !w.takeover,
+		Client: client, Driver: driverName, OptionalAttachments: true, NoStandby: !w.takeover,
 	})
 	w.check(err)
 	go w.informers.Run(w.Context())
@@ -190,7 +197,7 @@ func (w *world) start() {
 		w.configure(&setup)
 	}
 	c, err := New(Config{
-		Parts: setup.Parts(), Informers: laggingHandlers{w.informers, w.pvHandlerLag}, Driver: w, Creations: cmp.Or[Creations](w.creations, w), Workers: 10,
+		Parts: setup.Parts(), Informers: laggingHandlers{w.informers, w.pvHandlerLag, w.link != nil}, Driver: w, Creations: cmp.Or[Creations](w.creations, w), Workers: 10,
 		Pod: &corev1.ObjectReference{Name: "sidecar"},
 	})
 	w.check(err)
@@ -214,6 +221,15 @@ func (w *world) start() {
 type laggingHandlers struct {
 	*cluster.Informers
 	lag time.Duration
+	// hasHistory is false for the fake client, whose watches can't serve a check of the caches.
+	hasHistory bool
+}
+
+func (l laggingHandlers) RecentAsOf() time.Time {
+	if !l.hasHistory {
+		return time.Now()
+	}
+	return l.Informers.RecentAsOf()
 }
 
 func (l laggingHandlers) OnPV(handle cluster.Handler[*corev1.PersistentVolume]) (func() bool, error) {

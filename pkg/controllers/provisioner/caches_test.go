@@ -292,3 +292,8 @@ func (a *apiServer) OnClass(h cluster.Handler[*storagev1.StorageClass]) (func() 
 func (a *apiServer) OnAttachment(h cluster.Handler[*storagev1.VolumeAttachment]) (func() bool, error) {
 	return listen(a, "volumeattachments", a.Informers.OnAttachment, h)
 }
+
+// The watches of the fake client have neither a history nor a timeout, so the caches count as recent.
+// The deleter's own tests cover the check.
+func (*apiServer) RecentAsOf() time.Time                        { return time.Now() }
+func (*apiServer) AwaitRecent(context.Context, time.Time) error { return nil }

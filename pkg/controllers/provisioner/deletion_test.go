@@ -115,16 +115,14 @@ func TestDeletionChecksUID(t *testing.T) {
 	})
 }
 
-// The StorageClass of a static PersistentVolume may define the name of the secret by an annotation of the claim. If the claim is not cached
-// any more, the volume is deleted without a secret, and an event says so.
+// The StorageClass of a static PersistentVolume may define the name of the secret by an annotation of the claim. That claim has left
+// the cache before the deletion, so the volume is deleted without a secret, and an event says so.
 func TestDeletionSecretsFromAnnotations(t *testing.T) {
 	t.Parallel()
 	const template = "${pvc.annotations['example.com/key']}"
 	claim := func(uid string) *fixture.ClaimBuilder {
 		return fixture.Claim("c").UID(uid).Class("templated").For("other")
 	}
-	whole := claim("claim-uid").For(driverName).Annotation("example.com/key", "s").Obj() // the cache trims it once it is Bound
-	whole.Spec.VolumeName = "pv"
 	for name, tc := range map[string]struct {
 		claim           *corev1.PersistentVolumeClaim // nil: gone
 		name, namespace string
@@ -133,9 +131,6 @@ func TestDeletionSecretsFromAnnotations(t *testing.T) {
 		event           string
 	}{
 		"the claim is gone":            {nil, template, "default", true, 0, "without a secret"},
-		"the claim is cached":          {whole, template, "default", true, 1, ""},
-		"without its annotations":      {claim("claim-uid").Annotation("example.com/key", "s").Obj(), template, "default", true, 0, "without a secret"},
-		"without the annotation":       {claim("claim-uid").Obj(), template, "default", true, 0, "without a secret"},
 		"it was created anew":          {claim("another").Annotation("example.com/key", "s").Obj(), template, "default", true, 0, "without a secret"},
 		"the namespace cannot be told": {nil, "s", template, false, 0, "invalid tokens"},
 		"another token cannot be told": {nil, template + "${x}", "default", false, 0, "invalid tokens"},

@@ -54,7 +54,7 @@ func TestClaimWaitsForTheDeletionOfItsHandle(t *testing.T) {
 		"the deletion is running":          {[]answer{{after: 9 * time.Second}}, 0, []int{0, 9}},
 		"it ends during the call":          {[]answer{{after: 2 * time.Second}}, 5 * time.Second, []int{0, 6}},
 		"it outlasts its timeout":          {[]answer{cutOff, aborted, aborted, {}}, 0, []int{0, 17}},
-		"it is cut off, and then it fails": {append([]answer{cutOff}, always(final)...), 0, []int{0, 40}},
+		"it is cut off, and then it fails": {append([]answer{cutOff}, always(final)...), 0, []int{0, 190}},
 		"it fails for good":                {always(answer{after: 3 * time.Second, code: codes.Internal}), 0, []int{0, 3}},
 		"its retries overlap a slow call":  {always(final), 9 * time.Second, []int{0, 10}},
 	} {
@@ -75,11 +75,11 @@ func TestRequestIsRepeatedIfADeletionSettlesDuringItsCall(t *testing.T) {
 		w.deleteAnswers(aborted)
 		w.putOldWithReusedHandle(corev1.VolumeReleased)
 		w.api.vanish(keyOf(w.pv("old")))
-		w.pass(25 * time.Second)
+		w.pass(175 * time.Second)
 
 		w.driver.answers(reusedHandle(9*time.Second), reusedHandle(0))
 		w.claim("c")
-		w.expectServedAfter(25, 35)
+		w.expectServedAfter(175, 185)
 	})
 }
 
@@ -108,7 +108,7 @@ func TestClaimWaitsForItsOwnUnansweredCleanup(t *testing.T) {
 		w.deleteAnswers(always(aborted)...)
 		w.driver.answers(tooSmall("reused"), reusedHandle(0))
 		w.claim("c")
-		w.expectServedAfter(0, 30)
+		w.expectServedAfter(0, 180)
 	})
 }
 

@@ -58,7 +58,7 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 		"while the call runs":               {[]answer{{after: 9 * time.Second}}, 9},
 		"after it was cut off":              {[]answer{cutOff, {after: 2 * time.Second}}, 13},
 		"and while the driver is at it":     {[]answer{cutOff, aborted, aborted, {}}, 17},
-		"three timeouts if it then fails":   {append([]answer{cutOff}, always(final)...), 40},
+		"18 timeouts if it then fails":      {append([]answer{cutOff}, always(final)...), 190},
 		"nor after a call that is not sent": {[]answer{cutOff, {code: codes.Unavailable, unsent: true}, {}}, 13},
 		"also if that takes three timeouts": {[]answer{cutOff, {after: time.Minute, code: codes.Unavailable, unsent: true}, {}}, 73},
 	} {
@@ -83,7 +83,7 @@ func TestCreateWaitsForTheDeletionOfItsDirectory(t *testing.T) {
 }
 
 // The driver goes on deleting, whatever becomes of the PersistentVolume.
-func TestWaitForADeletionEndsThreeTimeoutsAfterItsLastCall(t *testing.T) {
+func TestWaitForADeletionEnds18TimeoutsAfterItsLastCall(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*world, *corev1.PersistentVolume){
 		"retained": func(w *world, pv *corev1.PersistentVolume) {
@@ -105,7 +105,7 @@ func TestWaitForADeletionEndsThreeTimeoutsAfterItsLastCall(t *testing.T) {
 				w.pass(10 * time.Minute)
 				end(w, w.pv("old"))
 				w.pass(time.Hour)
-				w.calls(625) // The last call was at 595 seconds.
+				w.calls(775) // The last call was at 595 seconds.
 			})
 		})
 	}
@@ -140,7 +140,34 @@ func TestDueVolumeCountsAsCutOffAfterARestart(t *testing.T) {
 	}
 }
 
-// The backoff has grown beyond three timeouts, and the driver may still be deleting.
+// The administrator has set Retain during a slow deletion, and then the sidecar has crashed.
+func TestClaimWaitsForAStampedCallAfterARestart(t *testing.T) {
+	t.Parallel()
+	for name, behind := range map[string]bool{"a restart": false, "a takeover with old caches": true} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, nil, func(_ *testing.T, w *world) {
+				w.shareDirectory()
+				w.neighbour(corev1.VolumeBound)
+				w.die()
+				w.claim("c")
+				if behind {
+					w.api.fallBehind()
+				}
+				w.api.edit(keyOf(w.pv("old")), func(pv *corev1.PersistentVolume) {
+					pv.Status.Phase = corev1.VolumeReleased
+					pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
+					pv.Annotations[wellknown.AnnDeletionSent] = time.Now().UTC().Format(time.RFC3339)
+				})
+				w.driver.answers(inTeamDirectory("c", 0))
+				w.start()
+				w.pass(time.Hour)
+				w.calls(180)
+			})
+		})
+	}
+}
+
+// The backoff has grown beyond the settling time, and the driver may still be deleting.
 func TestNewClaimHasALongDeletionRepeatedAtOnce(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.shareDirectory()

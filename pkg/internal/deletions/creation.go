@@ -25,9 +25,8 @@ func (t *Tracker) BeginCreation(claim claimUID) *Creation {
 	return c
 }
 
-// MayInherit reports whether a DeleteVolume call of an earlier process may still have been running
-// when the creation began.
-func (c *Creation) MayInherit() bool { return c.tracker.mayInheritAt(c.began) }
+// Began returns when the creation began.
+func (c *Creation) Began() time.Time { return c.began }
 
 // Overlaps reports whether the driver may have worked on a deletion of the volume since the creation
 // began. It misses a call that is still running, so ask Tracker.Await first.

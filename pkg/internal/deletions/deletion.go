@@ -3,6 +3,8 @@ package deletions
 import (
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -17,18 +19,21 @@ type deletion struct {
 	phase     phase
 	// settlesAt is when the unanswered calls have settled: the driver is assumed to have finished them.
 	settlesAt time.Time
+	// expectedUntil is how long a recreated PVC waits for a call that Tracker.Expect has promised.
+	expectedUntil time.Time
 }
 
 // phase says what the driver may still be doing about the calls that have ended. The table has all
-// changes of the phase. Missed, Idle and Forget are methods of Tracker. An unsent call changes nothing.
+// changes of the phase. Events with a capital are methods of Tracker. An unsent call changes nothing.
 //
-//	Event                   From                             To
-//	a call succeeds         any                              finished
-//	a call gets no answer   any                              repeating, or settling without a PV
-//	a call fails otherwise  inherited, stamped or repeating  settling
-//	Inherit                 finished or inherited            stamped
-//	Missed, Idle or Forget  repeating                        settling
-//	Idle or Forget          inherited                        finished
+//	Event                            From                             To
+//	a call succeeds                  any                              finished
+//	a call gets no answer            any                              repeating, or settling without a PV
+//	a call fails otherwise           inherited, stamped or repeating  settling
+//	Inherit                          finished or inherited            stamped
+//	Confirmed                        stamped                          finished
+//	Delayed, Missed, Idle or Forget  repeating                        settling
+//	Idle or Forget                   inherited                        finished
 type phase int
 
 const (
@@ -77,16 +82,22 @@ func (d *deletion) callEnded(err error, settlesAt, inheritedUntil time.Time) {
 	}
 }
 
-// cancelRepeat applies Tracker.Missed: claims no longer wait for the repeat of an unanswered call.
+// cancelRepeat applies Tracker.Delayed: claims no longer wait for the repeat of an unanswered call.
 func (d *deletion) cancelRepeat() {
 	if d.phase == repeating {
 		d.phase = settling
 	}
 }
 
+// miss applies Tracker.Missed: claims no longer wait for any call that hasn't been sent.
+func (d *deletion) miss() {
+	d.cancelRepeat()
+	d.expectedUntil = time.Time{}
+}
+
 // becomeIdle applies Tracker.Idle and Tracker.Forget, which also rule out a call of an earlier process.
 func (d *deletion) becomeIdle() {
-	d.cancelRepeat()
+	d.miss()
 	if d.phase == inherited {
 		d.phase = finished
 	}
@@ -98,7 +109,20 @@ func (d *deletion) isOpenEnded() bool { return d.announced || d.phase == repeati
 // isUnsettled reports whether the driver may be working on an unanswered call at that time.
 func (d *deletion) isUnsettled(t time.Time) bool { return d.phase != finished && t.Before(d.settlesAt) }
 
-func (d *deletion) isOver(now time.Time) bool { return !d.isOpenEnded() && !d.isUnsettled(now) }
+// endFor returns until when the deletion holds back a PVC of that name, unless it is open-ended.
+func (d *deletion) endFor(claim types.NamespacedName) (end time.Time) {
+	if d.phase != finished {
+		end = d.settlesAt
+	}
+	if claim == d.volume.Claim && end.Before(d.expectedUntil) {
+		end = d.expectedUntil
+	}
+	return end
+}
+
+func (d *deletion) isOver(now time.Time) bool {
+	return !d.isOpenEnded() && !now.Before(d.endFor(d.volume.Claim))
+}
 
 // holdsBack reports whether v must not be created while the driver may be working on the deletion.
 func (d *deletion) holdsBack(v provisioning.Volume) bool {

@@ -9,5 +9,6 @@
 //
 //   - deletion.go has the phases of one deletion.
 //   - tracker.go has all deletions, and the claims that wait for them.
+//   - stamp.go has the calls that an earlier process is known to have sent.
 //   - creation.go finds the deletions that overlap a call whose handle wasn't known beforehand.
 package deletions

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// timeoutsToSettle is the number of timeouts after which a call that got no response has settled,
-	// which means that the driver is assumed to have finished it. CreateVolume calls follow the same rule.
+	// timeoutsToSettle is the number of timeouts after which a call that an earlier process may have sent
+	// has settled, which means that the driver is assumed to have finished it.
 	timeoutsToSettle = 3
 	// timeoutsToHold replaces timeoutsToSettle for a call that is known to have been sent. Erasing many
 	// files takes long, and waiting too briefly loses the files of the next PVC.
@@ -51,8 +51,9 @@ type Tracker struct {
 	notInherited map[pvUID]bool
 	// erased has the PVs in notInherited whose volume this process has deleted.
 	erased map[pvUID]bool
-	// stamps has the time of the latest call that Inherit must ignore.
-	stamps map[pvOrClaimUID]time.Time
+	// stamps has the calls that Inherit must ignore. It outlives their PVs, of which a caller may still
+	// have a copy, and is dropped once no stamp counts anymore.
+	stamps map[stamp]bool
 
 	// waiters are the claims that wait for a deletion.
 	waiters map[claimUID]waiter
@@ -66,6 +67,7 @@ type Tracker struct {
 
 type waiter struct {
 	deletion pvOrClaimUID
+	claim    types.NamespacedName
 	until    time.Time
 	wake     func(claim claimUID)
 }
@@ -99,36 +101,14 @@ func (t *Tracker) heldAfter(call time.Time) time.Time {
 	return call.Add(min(timeoutsToHold*t.Spacing(), MaxHold))
 }
 
-// Inherit records that an earlier process has sent a DeleteVolume call for v at sentAt, as the stamp on
-// a PV or the record of a cleanup shows. PVCs that would get the same data then wait, until a repeat of
-// the call succeeds or the call has settled. Inherit ignores a call that it already knows.
-func (t *Tracker) Inherit(uid pvOrClaimUID, v provisioning.Volume, sentAt time.Time) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	// The call has ended with its deadline, or with its process. The second bound also limits the wait
-	// if the other process's clock was ahead.
-	ended := sentAt.Add(cmp.Or(t.Timeout, defaultTimeout))
-	if t.startedAt.Before(ended) {
-		ended = t.startedAt
-	}
-	settlesAt := t.heldAfter(ended)
-	if !time.Now().Before(settlesAt) || !sentAt.After(t.stamps[uid]) || t.erased[uid] {
-		return
-	}
-	put(&t.stamps, uid, sentAt)
-
-	d := t.deletions[uid]
-	if d == nil {
-		d = &deletion{volume: v}
-		t.add(uid, d)
-	}
-	d.inherit(settlesAt)
+// HeldUntil returns the latest time until which a call that is sent at sentAt can hold PVCs back.
+func (t *Tracker) HeldUntil(sentAt time.Time) time.Time {
+	return t.heldAfter(sentAt.Add(cmp.Or(t.Timeout, defaultTimeout)))
 }
 
-// MayInherit reports whether the driver may still be working on a call of an earlier process.
-func (t *Tracker) MayInherit() bool { return t.mayInheritAt(time.Now()) }
-
-func (t *Tracker) mayInheritAt(at time.Time) bool {
+// MayInherit reports whether a call that an earlier process may have sent without a stamp can still
+// count at that time.
+func (t *Tracker) MayInherit(at time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return at.Before(t.settledAfter(t.startedAt))
@@ -139,6 +119,21 @@ func (t *Tracker) mayInheritAt(at time.Time) bool {
 func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	d := t.deletionOf(uid, v)
+	d.announced = true
+	d.expectedUntil = time.Time{}
+}
+
+// Expect records that v is about to be deleted, and that only a lagging watch holds that up. A PVC with
+// the name of its old PVC then waits until the deleter has acted, for MaxHold at most.
+func (t *Tracker) Expect(pv pvUID, v provisioning.Volume) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.deletionOf(pv, v).expectedUntil = time.Now().Add(MaxHold)
+}
+
+// deletionOf returns the deletion of v, which it adds if necessary. The caller must hold mu.
+func (t *Tracker) deletionOf(uid pvOrClaimUID, v provisioning.Volume) *deletion {
 	d := t.deletions[uid]
 	if d == nil {
 		d = &deletion{}
@@ -152,8 +147,8 @@ func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	// The deletion is indexed again, because the cleanup of a claim may be about another handle by now.
 	t.remove(uid, d)
 	d.volume = v
-	d.announced = true
 	t.add(uid, d)
+	return d
 }
 
 // add stores a deletion. The caller must hold mu.
@@ -186,7 +181,7 @@ func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
 		for _, c := range t.creations {
 			c.overlapped = append(c.overlapped, d.volume.Handle)
 		}
-		d.callEnded(err, t.settledAfter(time.Now()), t.settledAfter(t.startedAt))
+		d.callEnded(err, t.heldAfter(time.Now()), t.settledAfter(t.startedAt))
 		if err == nil && d.volume.PV != nil {
 			put(&t.notInherited, uid, true)
 			put(&t.erased, uid, true)
@@ -203,7 +198,10 @@ func (t *Tracker) HasErased(pv pvUID) bool {
 
 // Missed records that an unanswered call isn't repeated for now, because the deleter's attempt has
 // failed before Begin, or no other attempt follows. Claims then wait only until that call has settled.
-func (t *Tracker) Missed(pv pvUID) { t.update(pv, (*deletion).cancelRepeat) }
+func (t *Tracker) Missed(pv pvUID) { t.update(pv, (*deletion).miss) }
+
+// Delayed is like Missed, for an attempt that waits for a lagging watch. It doesn't undo Expect.
+func (t *Tracker) Delayed(pv pvUID) { t.update(pv, (*deletion).cancelRepeat) }
 
 // WasSent reports whether a DeleteVolume call with this result has reached the driver, or may have.
 func WasSent(err error) bool {
@@ -228,13 +226,15 @@ func (t *Tracker) Forget(uid pvOrClaimUID) {
 	defer t.mu.Unlock()
 	delete(t.notInherited, uid)
 	delete(t.erased, uid)
-	delete(t.stamps, uid)
 	delete(t.waiters, uid)
 
 	// A deletion may settle after it was forgotten, and only this scan drops it then. Thousands of
 	// calls can be unanswered during an outage, so the scan runs at most once per Spacing.
 	if now := time.Now(); now.Sub(t.prunedAt) >= t.Spacing() {
 		t.prunedAt = now
+		if !now.Before(t.heldAfter(t.startedAt)) {
+			t.stamps = nil
+		}
 		for other := range t.deletions {
 			t.dropIfOver(other, now)
 		}
@@ -264,7 +264,7 @@ func (t *Tracker) update(uid pvOrClaimUID, apply func(*deletion)) {
 		apply(d)
 		t.dropIfOver(uid, time.Now())
 		for claim, w := range t.waiters {
-			endsSooner := d.phase == finished || d.settlesAt.Before(w.until)
+			endsSooner := d.endFor(w.claim).Before(w.until)
 			if w.deletion == uid && !d.isOpenEnded() && endsSooner {
 				wakeUps = append(wakeUps, func() { w.wake(claim) })
 			}
@@ -302,18 +302,18 @@ func (t *Tracker) Await(
 
 	now := time.Now()
 	for uid, d := range candidates {
-		if !d.holdsBack(v) || d.isOver(now) {
-			continue
-		}
-		until = d.settlesAt
+		until = d.endFor(v.Claim)
 		if d.isOpenEnded() {
 			until = t.settledAfter(now)
+		}
+		if !d.holdsBack(v) || !now.Before(until) {
+			continue
 		}
 		if d.phase == repeating && !d.announced && !t.isAwaited(uid) {
 			// This is the first claim to wait for the repeat, so the deleter is asked to send it now.
 			repeat = t.requestRepeat
 		}
-		put(&t.waiters, claim, waiter{uid, until, wake})
+		put(&t.waiters, claim, waiter{uid, v.Claim, until, wake})
 		return d.volume.Name, until
 	}
 	delete(t.waiters, claim)

@@ -82,6 +82,11 @@ func MarkPatch(pv *corev1.PersistentVolume) Patch {
 	return annotate(pv, map[string]*string{wellknown.AnnDeletionBegun: new(string(pv.Spec.ClaimRef.UID))})
 }
 
+// StampPatch returns the patch that sets the annotation deletion-sent.
+func StampPatch(pv *corev1.PersistentVolume, stamp string) Patch {
+	return annotate(pv, map[string]*string{wellknown.AnnDeletionSent: &stamp})
+}
+
 func annotate(pv *corev1.PersistentVolume, annotations map[string]*string) Patch {
 	return Patch{Metadata: patchedMetadata{ResourceVersion: pv.ResourceVersion, Annotations: annotations}}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // This file keeps a claim from getting a volume that is being deleted, which can happen if a driver
@@ -36,7 +37,7 @@ func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeC
 
 	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
 	defer cancel()
-	deletingPV, err := c.watchDeletion(readCtx, plan, requested, c.deletions.MayInherit())
+	deletingPV, err := c.watchDeletion(readCtx, plan, requested, time.Now())
 	switch {
 	case err == nil && deletingPV == "":
 		return true
@@ -62,7 +63,8 @@ func (c *Checker) CheckNotDeleted(
 	// Publish the handle before looking for deletions, so that either the deleter sees this call,
 	// or this call sees the deletion.
 	c.states.SetHandle(plan.Claim.UID, handle)
-	deletingPV, err := c.watchDeletion(ctx, plan, provisioning.Volume{Handle: handle}, call.MayInherit())
+	returned := provisioning.Volume{Handle: handle, Claim: claimstate.NameOf(plan.Claim)}
+	deletingPV, err := c.watchDeletion(ctx, plan, returned, call.Began())
 
 	switch {
 	case err != nil:
@@ -83,13 +85,13 @@ func (c *Checker) CheckNotDeleted(
 
 // watchDeletion returns the name of a volume that has the same data as wanted and that the driver may
 // be deleting, or "" if there is none. It also has the claim queued when that deletion may be over.
-// mayInherit means that the driver may still be working on a DeleteVolume call of an earlier process.
+// callAt is when the CreateVolume call begins or began.
 func (c *Checker) watchDeletion(
-	ctx context.Context, plan *provisioning.Plan, wanted provisioning.Volume, mayInherit bool,
+	ctx context.Context, plan *provisioning.Plan, wanted provisioning.Volume, callAt time.Time,
 ) (_ string, err error) {
 	var inherited []provisioning.Volume
-	if mayInherit && c.mayBeReused(plan, wanted) {
-		inherited, err = c.inheritedDeletions(ctx, wanted)
+	if c.deletions.MayInheritStamp(callAt) && c.mayBeReused(plan, wanted) {
+		inherited, err = c.inheritedDeletions(ctx, wanted, callAt)
 		if err != nil {
 			return "", err
 		}
@@ -103,13 +105,23 @@ func (c *Checker) watchDeletion(
 }
 
 // inheritedDeletions returns the volumes with the directory or the handle of v for which an earlier
-// process may have called DeleteVolume.
-func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume) ([]provisioning.Volume, error) {
+// process may have called DeleteVolume. Calls that are stamped on a PV go straight to the tracker,
+// because the deleter may not have seen their PVs yet.
+func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume, callAt time.Time) ([]provisioning.Volume, error) {
 	released, err := c.reader.CurrentReleasedSharing(ctx, v)
+	for _, other := range released {
+		if sentAt := deletions.SentAt(other.PV); !sentAt.IsZero() {
+			c.deletions.Inherit(other.PV.UID, other, sentAt)
+		}
+	}
+	if !c.deletions.MayInherit(callAt) {
+		return nil, err
+	}
+
 	// A volume got no such call if its delete delay is still running, or if it has another provisioner.
 	deletable := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
 		hasSameData := other.Handle == v.Handle || other.Directory.Same(v.Directory)
-		return other.Delayed || !c.reader.Settings.OursPV(other.PV) || !hasSameData
+		return !volume.ShouldDelete(other.PV) || other.Delayed || !c.reader.Settings.OursPV(other.PV) || !hasSameData
 	})
 	if err != nil || len(deletable) == 0 {
 		return nil, err
