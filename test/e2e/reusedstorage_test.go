@@ -16,7 +16,7 @@ import (
 
 // In these tests, the driver returns storage that somebody else uses, or that it is deleting.
 
-// The hand-written PersistentVolume has no CSI source, so it counts only at the end of a delete delay.
+// The hand-written PersistentVolume has no CSI source and the class reuses directories, so it is no twin.
 func TestStuckClaimThatIsBoundByHandKeepsItsFiles(t *testing.T) {
 	t.Parallel()
 	// The sidecars of other tests see that PersistentVolume too, so it needs a path of its own.
@@ -147,6 +147,47 @@ func TestStaticNFSVolumeCountsAtTheEndOfADelay(t *testing.T) {
 			finish(s, manual.NewWorkstation(t, s.World), class, data)
 		})
 	}
+}
+
+func TestStaticNFSVolumeProtectsAnOwnDirectory(t *testing.T) {
+	t.Parallel()
+	// release deletes the PVC of a volume without a delay, whose directory the PVC "look" has mounted.
+	release := func(t *testing.T, policy corev1.PersistentVolumeReclaimPolicy) (*environment, userData) {
+		t.Helper()
+		s := withFiles(t, olderSubDir.habits)
+		s.startLeader(controllerPod)
+		data := s.createAndFill("data", s.Class(t, subDirClass("${pv.metadata.name}")))
+		static := fixture.PV(s.Namespace).Class(s.Namespace).Policy(policy).NFS("nas.example.com", "/export/"+data.pv.Name)
+		cluster.Create(t, s.Client.CoreV1().PersistentVolumes().Create, static.Obj())
+		s.awaitPV(s.Namespace, "is Available", isAvailableVolume)
+		s.Claim(t, fixture.Claim("look").Class(s.Namespace).Volume(s.Namespace))
+		s.Bound(t, "look")
+		s.passBy() // The sidecar's cache now has the PV.
+		s.removeClaims("data")
+		return s, data
+	}
+
+	t.Run("with Retain", func(t *testing.T) {
+		t.Parallel()
+		s, data := release(t, corev1.PersistentVolumeReclaimRetain)
+		s.awaitOnlyPVs()
+		s.wantIntact(data)
+		s.sidecar.Says(t, `reason="shared"`, await.Patience)
+	})
+	t.Run("with Delete", func(t *testing.T) {
+		t.Parallel()
+		s, data := release(t, corev1.PersistentVolumeReclaimDelete)
+		s.awaitVerdict(data.pv.Name, mentioning("may have the data of PersistentVolume"))
+		s.wantIntact(data)
+		ws := manual.NewWorkstation(t, s.World)
+		for _, command := range []string{"deleted -n " + s.Namespace, "status -n " + s.Namespace, "explain pv/" + data.pv.Name} {
+			_, output := ws.Try("kubectl csi-provisioner " + command + " -o json")
+			wantOutput(t, output, "may have the data of PersistentVolume")
+		}
+
+		s.removeClaims("look") // Kubernetes can't delete the hand-written PV, which stays behind.
+		s.Empty(t)
+	})
 }
 
 func TestApplyAndDeleteDuringASlowDeletionLeaksNothing(t *testing.T) {
