@@ -135,6 +135,7 @@ func TestCopyOfARetainedVolume(t *testing.T) {
 		"restored by Velero":          {steps: steps{released, copied(restored)}, explains: "would overwrite the data. If this PVC " + bind},
 		"the PV is Terminating":       {steps: steps{released, pvDeleted, copied()}, explains: "save its manifest.*get pv pv-data -o yaml"},
 		"its deletion has begun":      {steps: steps{released, deletionBegun, copied()}, explains: "check its files. If this PVC " + bind},
+		"DeleteVolume was sent":       {steps: steps{released, stamped(0), copied()}, explains: "check its files. If this PVC " + bind},
 		"the original is Terminating": {steps: steps{originalDeleted, copied()}, explains: "undelete pv/pv-data"},
 		"the copy has the old name":   {steps: steps{released, copied(underOldName)}, args: "shop/data", explains: "undelete pv/pv-data"},
 		"the copy is Terminating":     {steps: steps{released, copied(whileTerminating)}, explains: "undelete pv/pv-data"},

@@ -72,6 +72,7 @@ func (c fixedCluster) matching(resource, selector string) (found []metav1.Object
 			set["involvedObject.uid"] = string(event.InvolvedObject.UID)
 			set["involvedObject.kind"] = event.InvolvedObject.Kind
 			set["type"] = event.Type
+			set["reason"] = event.Reason
 		}
 		if pod, ok := object.(*corev1.Pod); ok {
 			set["status.phase"] = string(pod.Status.Phase)
