@@ -29,8 +29,6 @@ type volume struct {
 	retainedBy *pv
 	// savedForWaitingPVC is set if it got a PV before the sidecar could know that the PVC was gone.
 	savedForWaitingPVC bool
-	// seemedTaken is set if a process worked on an operation while its old cache had a removed PV for this volume.
-	seemedTaken bool
 }
 
 // deletion is one call of DeleteVolume.

@@ -26,24 +26,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "a restart forgets a running DeleteVolume whose PV is no longer due",
-		manual: "docs/data-loss.md#rare-races",
-		rules:  []rule{boundToNothing, erasedBound},
-		matches: func(w *world, _ testCase, v *pv) bool {
-			call := w.erasing[placeOf(v)]
-			return call != nil && call.sender.dead && v.Name != w.mainPV && !w.handBound[v.Name] && w.isFirstPVHeld()
-		},
-	},
-	{
-		name:   "a restart forgets a running DeleteVolume of the provisioner's cleanup",
-		manual: "docs/data-loss.md#rare-races",
-		rules:  []rule{boundToNothing, erasedBound},
-		matches: func(w *world, _ testCase, v *pv) bool {
-			call := w.erasing[placeOf(v)]
-			return call != nil && call.isCleanup && call.sender.dead
-		},
-	},
-	{
 		name:   "the driver carries out a DeleteVolume after its retry",
 		manual: "docs/data-loss.md#rare-races",
 		rules:  []rule{boundToNothing, erasedBound},
@@ -71,11 +53,11 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "a PV with an nfs source is no twin of a volume without a delay",
+		name:   "a PV with an nfs source is no twin of a volume without a delay in a reused directory",
 		manual: "docs/data-loss.md#another-pv-uses-the-data",
 		rules:  protectionsOfStaticPV,
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return v.Spec.NFS != nil && w.delay == 0 && w.storage[placeOf(v)].savedForWaitingPVC
+			return v.Spec.NFS != nil && w.delay == 0 && w.story.parameters != nil && w.storage[placeOf(v)].savedForWaitingPVC
 		},
 	},
 	{
@@ -107,11 +89,12 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "after a crash, an old cache shows a removed PV for the empty volume of a PVC that has left",
+		name:   "after a crash, the history of a PV can't be read, so an orphan is reported instead of deleted",
 		manual: "docs/crash-safety.md#limits",
-		rules:  []rule{leaked},
+		rules:  []rule{orphanKept},
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return v != nil && w.storage[placeOf(v)].seemedTaken && len(w.storage[placeOf(v)].files) == 0
+			lacksHistory := func(p *process) bool { return p.number > 0 && p.stalls[string(pvs)] != nil }
+			return v != nil && isRetained(v) && strings.Contains(w.reports, "history") && slices.ContainsFunc(w.processes, lacksHistory)
 		},
 	},
 	{
@@ -177,7 +160,6 @@ var exceptions = []exception{
 
 // rarePairs are always played, because the sample of pairs could miss the few cases of their exception.
 var rarePairs = []testCase{
-	{"reapply-handle", "after-CreateVolume.2", "stale-restart", "delete-pvc"},
 	{"capacity-zones", "before-create-capacity.1", "relist", "replace-owner"},
 	{"capacity-rolling-update", "before-list-pvc.1", "freeze-classes", "replace-class"},
 }
@@ -196,14 +178,6 @@ func (w *world) wasRestartedTooSoon(object *capacity) (hasSuccessor bool) {
 		}
 	}
 	return hasSuccessor
-}
-
-// isFirstPVHeld reports whether a user has made sure that the volume of the first PV is no longer to be deleted.
-func (w *world) isFirstPVHeld() bool {
-	return slices.ContainsFunc(pvs.all(w), func(v *pv) bool {
-		isFirstOrStatic := v.Name == w.mainPV || w.handBound[v.Name]
-		return isFirstOrStatic && len(w.protectionsBy(v, knowledge{})) > 0 // It doesn't matter who knew about them.
-	})
 }
 
 func (w *world) exceptionFor(r rule, v *pv) string {

@@ -52,7 +52,7 @@ type process struct {
 }
 
 // Identity has the form of a real one, from which the plugin recognizes the sidecar.
-func (p *process) Identity() string { return fmt.Sprintf("%s_%016x", p.pod, p.number) }
+func (p *process) Identity() string { return fmt.Sprintf("%s_%08x%08[2]x", p.pod, p.number) }
 
 func (p *process) Pod() string { return p.pod }
 

@@ -30,6 +30,8 @@ type expectations struct {
 	handBound map[string]bool
 	// leftAt has the version at which each PVC stopped waiting for a volume.
 	leftAt map[types.UID]int
+	// removedAt has the version at which each PVC was removed.
+	removedAt map[types.UID]int
 	// rescued is the place that undelete has promised to keep.
 	rescued string
 	// deletions counts the PVCs and PVs that users have deleted.
@@ -58,6 +60,7 @@ func newExpectations(s story) expectations {
 		knownAtDeletion: map[string]knowledge{},
 		retainedLate:    map[string]bool{},
 		leftAt:          map[types.UID]int{},
+		removedAt:       map[types.UID]int{},
 	}
 }
 
@@ -88,6 +91,9 @@ func (w *world) notePVC(c *pvc, removed bool) {
 	if w.createdAt[c.UID] == 0 {
 		w.createdAt[c.UID] = versionOf(c)
 		w.noteRecreation(c)
+	}
+	if removed {
+		w.removedAt[c.UID] = w.api.Version()
 	}
 	if removed || !isWaiting(c) {
 		w.leftAt[c.UID] = cmp.Or(w.leftAt[c.UID], w.api.Version())
@@ -225,6 +231,10 @@ func (w *world) referencesTo(v *pv, known knowledge) (all []protection) {
 		version := known.otherPVCs
 		if v.Spec.ClaimRef != nil && v.Spec.ClaimRef.Name == c.Name {
 			version = min(known.ownPVC, known.pv) // Only the PV says which PVC to read.
+		}
+		if ref := v.Spec.ClaimRef; ref != nil && w.createdAt[ref.UID] <= known.otherPVCs {
+			// A cache that has had the volume's PVC can wait for its removal, however much it lags.
+			version = max(version, w.removedAt[ref.UID])
 		}
 		all = append(all, protection{erasedNamed, v, w.createdAt[c.UID] > version})
 	}

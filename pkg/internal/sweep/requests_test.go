@@ -130,10 +130,6 @@ func (w *world) noteRequest(p *process, name string, r *fakeapi.Request) {
 	switch name {
 	case "create-pv":
 		w.noteSave(p, r)
-	case "update-lease":
-		for place, stored := range w.storage {
-			stored.seemedTaken = stored.seemedTaken || p.cachesRemovedPV(place)
-		}
 	case "update-pvc", "update-volumesnapshot":
 		w.noteSourceUpdate(p, r)
 	}

@@ -40,7 +40,7 @@ var _ fakeapi.View = (*process)(nil)
 // Cached is called with the lock held.
 func (p *process) Cached(resource string, current int) int {
 	version := cmp.Or(p.cachedVersion, current)
-	if resource == string(pvs) && version < p.w.lastWrites[resource] {
+	if version < p.w.lastWrites[resource] {
 		p.w.noteEffect(oldListServed)
 	}
 	return version
@@ -124,15 +124,6 @@ func (p *process) cachedPVCs() int {
 		return s.listed
 	}
 	return p.watched(string(pvcs))
-}
-
-// cachesRemovedPV reports whether an outdated list shows the process a PV for a place that has none.
-func (p *process) cachesRemovedPV(place string) bool {
-	last := p.w.lastPV[place]
-	if last == nil || p.w.hasPV(place) {
-		return false
-	}
-	return p.w.createdAt[last.UID] <= p.cachedVersion && p.cachedVersion <= versionOf(last)
 }
 
 // justBefore is the greatest age of a read that excuses a call, apart from the time that the case's
