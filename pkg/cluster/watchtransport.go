@@ -55,7 +55,10 @@ func (b *resumableBody) Close() error {
 // Read implements io.Reader.
 func (b *resumableBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if err != nil && (b.closed.Load() || strings.Contains(err.Error(), closedAfterFailedWrite)) {
+	switch {
+	case err != nil && b.closed.Load():
+		return n, io.EOF
+	case err != nil && strings.Contains(err.Error(), closedAfterFailedWrite):
 		return n, io.ErrUnexpectedEOF
 	}
 	return n, err
