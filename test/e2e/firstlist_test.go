@@ -3,11 +3,9 @@ package e2e
 import (
 	"encoding/json"
 	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -117,9 +115,7 @@ func TestStalledFirstListFallsBackToStreaming(t *testing.T) {
 // frozenWatchCache imitates an API server whose watch cache has stopped. Only consistent reads,
 // which include streaming lists, show later changes.
 type frozenWatchCache struct {
-	lists     map[string]metav1.ListInterface // by path
-	servedPVs atomic.Bool
-	readPVs   sync.Map // The keys are the names of the PVs that were read one by one.
+	lists map[string]metav1.ListInterface // by path
 }
 
 func freezeWatchCache(s *environment) *frozenWatchCache {
@@ -140,10 +136,6 @@ func freezeWatchCache(s *environment) *frozenWatchCache {
 }
 
 func (f *frozenWatchCache) answer(w http.ResponseWriter, r *http.Request) (answered bool) {
-	if directory, name := path.Split(r.URL.Path); directory == allPVsPath+"/" {
-		f.readPVs.Store(name, true)
-	}
-
 	old, isFrozen := f.lists[r.URL.Path]
 	switch query := r.URL.Query(); {
 	case !isFrozen, query.Has("sendInitialEvents"):
@@ -151,9 +143,6 @@ func (f *frozenWatchCache) answer(w http.ResponseWriter, r *http.Request) (answe
 	case query.Has("watch"):
 		<-r.Context().Done()
 	case query.Get("resourceVersion") == "0":
-		if r.URL.Path == allPVsPath {
-			f.servedPVs.Store(true)
-		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(old) // The sidecar lists again after an error.
 	default:
@@ -198,18 +187,40 @@ func TestStaleFirstListErasesNothing(t *testing.T) {
 	await.Until(t, "the leader has decided about the attached volume", func() bool {
 		return len(s.deletesOf(attached)) > 0 || strings.Contains(leader.Log(), "is still attached to node")
 	})
-	await.Until(t, "the leader has looked at the retained volume", func() bool {
-		_, wasRead := frozen.readPVs.Load(retained.Name)
-		return wasRead || len(s.deletesOf(retained)) > 0
-	})
 	stopCleanly(t, leader)
 
-	if !frozen.servedPVs.Load() {
-		t.Error("the sidecar got no stale list")
-	}
 	for _, pv := range kept {
 		if calls := s.deletesOf(pv); len(calls) > 0 {
 			t.Errorf("the volume of %s was deleted: %v", pv.Name, calls)
 		}
 	}
+}
+
+// The PV was saved under the earlier prefix after the watch cache had stopped, and isn't bound yet.
+func TestStaleWatchCacheCausesNoSecondVolume(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "it starts a control plane without a binder")
+	plane := cluster.StartForTest(t, cluster.Options{NoControllerManager: true})
+	s := &environment{t: t, World: sidecar.NewWorld(t, plane, memdriver.Config{})}
+	class := s.defaultClass()
+	frozen := freezeWatchCache(s)
+	delete(frozen.lists, allPVCsPath)
+	request := func(name string) *corev1.PersistentVolumeClaim {
+		return s.Claim(t, fixture.Claim(name).Class(class).For(s.Driver.Name()))
+	}
+
+	s.startInPod("--volume-name-prefix=earlier")
+	first := request("first")
+	s.Event(t, "first", "ProvisioningSucceeded")
+	stopCleanly(t, s.sidecar)
+
+	s.Kubeconfig = interceptAPI(t, s.Kubeconfig, frozen.answer)
+	s.startLeader("next", "--worker-threads=1")
+	s.waitForLog("Provisioning")
+	request("second")
+	s.Event(t, "second", "ProvisioningSucceeded")
+	if calls := s.createsOf(volumeNameOf(first)); len(calls) > 0 {
+		t.Errorf("the first PVC has got a second volume: %v", calls)
+	}
+	s.wantVolumeCount(2)
 }

@@ -178,10 +178,10 @@ func TestAttachedTwinHoldsTheVolume(t *testing.T) {
 	s.Empty(t)
 }
 
-// Whatever happens to the PersistentVolume, the driver may go on deleting for three timeouts after the last call.
-func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
+// Whatever happens to the PersistentVolume, the driver may go on deleting for 18 timeouts after the last call.
+func TestClaimWaits18TimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 	t.Parallel()
-	const timeout = 2 * time.Second
+	const timeout = time.Second
 	for name, interfere := range map[string]func(*environment, *corev1.PersistentVolume){
 		"Retain is set": func(s *environment, pv *corev1.PersistentVolume) {
 			s.setReclaimPolicy(pv.Name, corev1.PersistentVolumeReclaimRetain)
@@ -190,7 +190,7 @@ func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cluster.Long(t, "it waits for three timeouts")
+			cluster.Long(t, "it waits for 18 timeouts")
 			s := withFiles(t, inAttributes)
 			s.startInPod(fmt.Sprint("--delete-timeout=", timeout))
 			class := s.Class(t, subDirClass(directoryOfClaim))
@@ -203,8 +203,8 @@ func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 			interfere(s, old)
 			s.fill("data", 1)
 			deletes := s.deletesOf(old)
-			if pause := s.createsOf(volumeNameOf(claim))[0].Begin.Sub(deletes[len(deletes)-1].Begin); pause < 3*timeout {
-				t.Errorf("CreateVolume came %s after the last DeleteVolume, want at least %s", pause, 3*timeout)
+			if pause := s.createsOf(volumeNameOf(claim))[0].Begin.Sub(deletes[len(deletes)-1].Begin); pause < 18*timeout {
+				t.Errorf("CreateVolume came %s after the last DeleteVolume, want at least %s", pause, 18*timeout)
 			}
 		})
 	}
@@ -212,9 +212,9 @@ func TestClaimWaitsThreeTimeoutsAfterADeletionThatWasCutOff(t *testing.T) {
 
 func TestClaimGetsItsDirectoryIfRetainIsSetWhileDeleteVolumeHangs(t *testing.T) {
 	t.Parallel()
-	cluster.Long(t, "it waits for three timeouts")
+	cluster.Long(t, "it waits for 18 timeouts")
 	s := withFiles(t, inAttributes)
-	s.startInPod("--delete-timeout=3s")
+	s.startInPod("--delete-timeout=1s")
 	class := s.Class(t, subDirClass(directoryOfClaim))
 	old := s.createAndFill("data", class).pv
 	s.Driver.Add(memdriver.Hang("DeleteVolume", 0))
@@ -224,6 +224,34 @@ func TestClaimGetsItsDirectoryIfRetainIsSetWhileDeleteVolumeHangs(t *testing.T) 
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.Event(t, "data", "WaitForDeletion")
 	s.Bound(t, "data")
+}
+
+// The driver goes on deleting after the crash, and the next process finds a PV that is no longer due.
+func TestNewClaimKeepsItsFilesAfterASlowDeletionAndALateRetain(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "it waits for 18 timeouts")
+	s := withFiles(t, inAttributes)
+	s.startInPod("--delete-timeout=1s")
+	class := s.Class(t, subDirClass(directoryOfClaim))
+	old := s.createAndFill("data", class).pv
+	finish := make(chan struct{})
+	s.Driver.Add(memdriver.Rule{Method: "DeleteVolume", Hold: finish})
+	s.release(old)
+	s.awaitDeleteCallFor(old)
+	s.sidecar.Kill()
+	s.setReclaimPolicy(old.Name, corev1.PersistentVolumeReclaimRetain)
+
+	claim := s.Claim(t, fixture.Claim("data").Class(class))
+	s.startInPod("--delete-timeout=1s")
+	await.Until(t, "the PVC waits or has got its directory", func() bool {
+		return len(s.createsOf(volumeNameOf(claim))) > 0 ||
+			slices.ContainsFunc(eventObjects(t, s.World, s.Namespace, "data"), mentioning("Waiting until the driver has deleted"))
+	})
+	if len(s.createsOf(volumeNameOf(claim))) > 0 {
+		t.Error("the PVC has got the directory while the driver is deleting it")
+	}
+	close(finish)
+	s.wantKept(s.fill("data", 1))
 }
 
 func TestDelayThatIsAddedLaterOutlastsItsClass(t *testing.T) {
