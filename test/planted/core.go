@@ -274,6 +274,11 @@ var featureFaults = []coreFault{
 	},
 
 	// Lists and watches.
+	{"StalePVList", firstLists, "pkg/cluster/catchup.go", "i.claims.startsFromWatchCache = true", "$ANCHOR; i.pvs.startsFromWatchCache = $ON"},
+	{
+		"LaggingServerTrusted", only(deleter, "TestCheckOfTheCachesEnds"), "pkg/cluster/recentcheck.go",
+		"time.Since(asked) < slowList", "$ANCHOR || $ON",
+	},
 	{"StalePVCList", firstLists, "pkg/cluster/catchup.go", "i.claims.consistentUnless = i.classes.cannotStream", skipped},
 	{
 		"OldClusterListsFromEtcd", only("pkg/cluster", "TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd"),

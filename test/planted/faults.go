@@ -27,6 +27,8 @@ const (
 	cloneProtect = "pkg/controllers/cloneprotect"
 	sharing      = provisioner + "/internal/sharing"
 	guardTable   = "pkg/internal/guard"
+	tracker      = "pkg/internal/deletions"
+	election     = "pkg/election"
 )
 
 var (
@@ -86,13 +88,48 @@ var otherFaults = []fault{
 		{sharing, "WithholdIfTaken", "nil"},
 	}},
 
+	// A late deletion trusts the caches.
+	unit("CachesNotChecked", deleter, "TestLateDeletionSeesWhatALaggingWatchHides", deleter, "awaitRecent", "nil"),
+	// After a second, it deletes although the cache still has the volume's PVC.
+	unit("ClaimLagNotAwaited", deleter, "TestCopyOfAClaimBehindALaggingWatchKeepsTheVolume", deleter, "claimLags", "false"),
+	// It trusts the caches however long an attempt has taken.
+	unit("SlowAttemptGoesOn", deleter, "TestSlowAttemptStartsOverOnce", deleter, "hasOutlastedCheck", "false"),
+	// It waits forever for a dead watch.
+	unit("DeadWatchStays", deleter, "TestCheckOfTheCachesEnds", "pkg/cluster", "restartWatch", ""),
+	// It waits forever for an API server that can't tell.
+	unit("CheckNeverGivesUp", deleter, "TestCheckOfTheCachesEnds", "pkg/cluster", "cannotTell", "false"),
+	// A recreated PVC gets the old files while a lagging watch holds their deletion.
+	unit("DeletionNotExpected", deleter, "TestRecreatedClaimWaitsWhileTheWatchHoldsTheDeletion", tracker, "Expect", ""),
+	// A PVC waits for a repeat that a lagging watch holds back.
+	unit("DelayedRepeatAwaited", deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack", tracker, "Delayed", ""),
+	// A new process ignores the calls that its predecessor has stamped.
+	unit("StampIgnored", provisioner, "TestClaimWaitsForAStampedCallAfterARestart", tracker, "Inherit", ""),
+	// It forgets a stamp if the PV is removed before a new PVC comes.
+	unit("StampForgotten", deleter, "TestNewProcessHonorsAStampWhateverHasChanged", deleter, "inheritStamp", ""),
+	// Each stamp ends the backoff of a failing deletion.
+	unit("StampSkipsBackoff", deleter, "TestStampDoesNotSkipTheBackoff", deleter, "isOnlyStamped", "false"),
+	// A PVC waits for a call that another process has seen succeed.
+	unit("ConfirmedCallHolds", deleter, "TestRemovalOfAStampedPV", deleter, "endStampIfDeleted", ""),
+	// undelete calls the data safe after a DeleteVolume call.
+	unit("SentDeletionOverlooked", undelete, "TestUndeleteAfterDeleteVolumeWasSent", undelete, "deletionSent", "false"),
+	// A hand-written NFS PV protects nothing without a delete delay.
+	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "false"),
+	// A Failed NFS PV blocks a deletion forever.
+	unit("FailedNFSVolumeBlocks", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "true"),
+	// After a reboot, it waits for the whole duration of its own Lease.
+	unit("RebootNotRecognized", election, "TestLeaseFromBeforeARebootExpiresEarly", election, "heldBeforeReboot", "false"),
+	// It takes the Lease of a living twin without waiting for its next renewal.
+	unit("TwinNotAwaited", election, "TestLivingTwinKeepsItsLease", election, "renewalOverdueAt", "time.Time{}"),
+
 	// The sweep must notice each of these.
 	{"DeletedHandleSaved", []suite{window("HandleBeingDeleted")}, []shortcut{{sharing, "CheckNotDeleted", "nil"}}},
 	{"CachesNotAskedAgain", []suite{window("CachesHaveLastWord")}, []shortcut{{deleter, "cachesStillPermit", "true"}}},
 	{"MarkNotAwaited", []suite{window("CacheShowsMark")}, []shortcut{{deleter, "awaitMark", "true"}}},
 	{"VanishedPVNotReported", []suite{window("VanishedPVReported")}, []shortcut{{deleter, "reportVanished", ""}}},
 	inSweep("ClassFromCache", "ClassIsRead", shortcut{deleter + "/internal/protector", "LiveClass", "p.cache.Class(pv.Spec.StorageClassName), nil"}),
-	inSweep("NoCatchingUp", "NewProcessCatchesUp", shortcut{"pkg/cluster", "CaughtUp", "true"}),
+	{"NoCatchingUp", []suite{failedReads}, []shortcut{{"pkg/cluster", "CaughtUp", "true"}}},
+	inSweep("CachedClaimIgnored", "CacheShowsRemoval", shortcut{deleter, "cacheHasClaim", "false"}),
+	inSweep("CallNotStamped", "StampSurvivesKill", shortcut{deleter, "stampDeletion", "nil"}),
 	inSweep("AttachedVolumeErased", "AttachmentHolds", shortcut{guardTable, "detached", "Verdict{}"}),
 	inSweep("NamedVolumeErased", "NamingPVCHolds", shortcut{deleter, "othersAsking", "nil"}),
 	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "noDoubtfulTwin", "Verdict{}"}),
@@ -219,3 +256,8 @@ func init() {
 
 // listGuards is the value of faultVariable with which the build prints the names of the guards.
 const listGuards = "list"
+
+// unit returns a fault that a test of testPkg catches, and that makes one function of pkg return at once.
+func unit(name, testPkg, test, pkg, function, result string) fault {
+	return fault{name, []suite{only(testPkg, test)}, []shortcut{{pkg, function, result}}}
+}
