@@ -199,7 +199,7 @@ func AfterCleanup(volumeName string, unusableErr, deleteErr error) error {
 	switch {
 	case deleteErr == nil:
 		return erasedError{unusableErr}
-	case errors.Is(deleteErr, ErrUnattended):
+	case errors.Is(deleteErr, ErrUnattended), errors.Is(deleteErr, errHistoryLost):
 		return failed(
 			"%w; if nobody needs its data, delete the volume in the storage system unless a PersistentVolume has it: %w",
 			unusableErr, deleteErr)

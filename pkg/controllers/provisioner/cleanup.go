@@ -3,15 +3,18 @@ package provisioner
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -53,7 +56,7 @@ func (c *Controller) cleanUpUnusable(
 	}
 
 	// Another provisioner may have given the volume of an unattended operation to the claim.
-	err := provisioning.ErrUnattended
+	err := op.Progress.WhyUnattended()
 	if !op.Progress.Unattended {
 		err = c.deleteWithRetries(ctx, leftover, p.secret)
 	}
@@ -168,9 +171,12 @@ func (c *Controller) deleteUnused(
 	target := c.sharing.VolumeOf(plan, leftover.Handle)
 	logger := volumeLogger(ctx, target.Name, target.Handle)
 
+	var wasSent bool
+	callEnded := c.recordCleanup(ctx, plan.Claim.UID, target.Handle)
+	defer func() { callEnded(wasSent, err) }()
+
 	// Announce the deletion before the check. A claim that gets the same data is then either found by
 	// the check, or sees the deletion.
-	var wasSent bool
 	c.deletions.Begin(plan.Claim.UID, target)
 	defer func() { c.deletions.End(plan.Claim.UID, wasSent, err) }()
 	for {
@@ -192,6 +198,24 @@ func (c *Controller) deleteUnused(
 		if !errors.Is(err, outcome.ErrPostponed) || ctx.Err() != nil || c.mayCall() != nil {
 			wasSent = deletions.WasSent(err)
 			return true, err
+		}
+	}
+}
+
+// recordCleanup writes a DeleteVolume call into the operation's record before it is sent, so that the
+// next process doesn't give the volume to a claim while the driver erases it. A failed write doesn't
+// prevent the call. The caller must pass the result of the call to ended.
+func (c *Controller) recordCleanup(ctx context.Context, claim types.UID, handle string) (ended func(wasSent bool, err error)) {
+	now := time.Now()
+	earlier := c.operations.SetCleanup(ctx, claim,
+		operations.Cleanup{Handle: handle, SentAt: now, Until: c.deletions.HeldUntil(now)})
+
+	return func(wasSent bool, err error) {
+		switch {
+		case wasSent && err == nil:
+			c.operations.SetCleanup(ctx, claim, operations.Cleanup{})
+		case !wasSent || !outcome.MayBeRunning(err): // Only an earlier call can still be running.
+			c.operations.SetCleanup(ctx, claim, earlier)
 		}
 	}
 }
