@@ -149,6 +149,7 @@
 // # When something goes wrong
 //
 //   - failing.go knows which claims are failing, and since when.
+//   - record_probe.go holds back a first call without a record until the API server answers.
 //   - retry_create.go continues an open operation.
 //   - retry_save.go retries a PersistentVolume, in the order and at the rate of retry_save_queue.go.
 //   - cleanup.go has every way in which this controller gets a volume deleted.
@@ -201,6 +202,7 @@
 //     (internal/sharing).
 //  6. It waits up to five seconds for its record (operations/store.go), whose writes are paced
 //     (operations/pace.go).
+//     If the record of a first call fails, it then waits for a sign of life of the API server (record_probe.go).
 //  7. A clone or restore into reused storage waits until its claim is read from the API server
 //     (internal/sharing).
 //  8. It waits for the leader lease if that has become overdue meanwhile (driver.Config.AwaitCall).
