@@ -58,7 +58,7 @@ func (a *apiProbe) run(ctx context.Context) {
 			return
 		case <-a.wanted:
 		}
-		if a.nextSign() != nil { // Otherwise, a sign of life has come since the request.
+		if a.isAwaited() { // Otherwise, a sign of life has come since the request.
 			probes.Go(func() { a.probe(ctx) })
 			select {
 			case <-ctx.Done():
@@ -66,6 +66,12 @@ func (a *apiProbe) run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+func (a *apiProbe) isAwaited() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.alive != nil
 }
 
 func (a *apiProbe) probe(ctx context.Context) {
