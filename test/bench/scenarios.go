@@ -2,11 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"google.golang.org/grpc/codes"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -49,6 +52,7 @@ var scenarios = selection{
 	{name: "api-starting-alone", size: 70, play: playAPIStarting(false), situation: "The same, without leader election."},
 	{name: "throttled", size: 60, play: playThrottled, situation: "All requests get the response 429 for that many seconds."},
 	{name: "backlog", size: 200, play: playBacklog, situation: "The sidecar starts with deletions due, among 25 times as many volumes."},
+	{name: "late-deletions", size: 300, play: playLateDeletions, situation: "The volumes are detached at once, ten seconds after their release."},
 	{name: "directory", size: 1000, play: playDirectory, situation: "It starts with deletions due in one directory."},
 	{name: "reuse", size: 50_000, play: playReuse, situation: "Beside the volumes, a class that reuses directories takes turns with a plain one."},
 	{
@@ -80,6 +84,7 @@ var scenarios = selection{
 		situation: "The same as large-node, in a class that rebinds, and so without the deletions.",
 	},
 	{name: "large-start", size: 30_000, large: &largeCluster{fill: fillFleet, phases: onlyStart}, situation: "Only the start of large-node."},
+	{name: "large-central-start", size: 50_000, large: &largeCluster{fill: fillCentral, phases: onlyStart}, situation: "Only the start of large, which has leader election."},
 	{name: "snapshots", size: 20_000, large: &largeCluster{fill: fillSnapshots, phases: onlyStart}, situation: "The sidecar starts, and sweeps the snapshots once."},
 	{
 		name: "slow-etcd", size: 300, play: playSlowEtcd, plane: smallPlane,
@@ -165,6 +170,48 @@ func (s *stage) workOffBacklog(ctx context.Context, size int, args ...string) er
 		return fmt.Errorf("wait until %d PersistentVolumes are gone: %w", size, err)
 	}
 	s.note("all deleted after, s", time.Since(started).Seconds())
+	return nil
+}
+
+// playLateDeletions measures deletions that come long after their release. A running sidecar must then
+// show that its caches are recent. The time counts from the first detachment.
+func playLateDeletions(ctx context.Context, s *stage, size int) error {
+	if err := s.warmUp(ctx, highLimits...); err != nil {
+		return err
+	}
+	go s.heartbeat(ctx)
+	attachments := s.cluster.Client().StorageV1().VolumeAttachments()
+	if err := parallel(size, func(i int) error {
+		_, err := attachments.Create(ctx, &storagev1.VolumeAttachment{Name: claimName(i), Spec: storagev1.VolumeAttachmentSpec{
+			Attacher: driverName, NodeName: nodeName(0),
+			Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: new("pvc-" + claimName(i))},
+		}}, metav1.CreateOptions{})
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := errors.Join(sleep(ctx, time.Second), parallel(size, func(i int) error { return s.createReleased(ctx, i) })); err != nil {
+		return err
+	}
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return v.released == size }); err != nil {
+		return fmt.Errorf("wait until %d PersistentVolumes are released: %w", size, err)
+	}
+	if err := sleep(ctx, 10*time.Second); err != nil {
+		return err
+	}
+	if calls := s.driver.Calls("DeleteVolume"); len(calls) > 0 {
+		return fmt.Errorf("%d volumes were deleted while they were attached", len(calls))
+	}
+
+	began, before := time.Now(), s.proxy.snapshot()
+	if err := parallel(size, func(i int) error { return attachments.Delete(ctx, claimName(i), metav1.DeleteOptions{}) }); err != nil {
+		return err
+	}
+	if err := s.watcher.wait(ctx, func(v volumes) bool { return v.released == 0 }); err != nil {
+		return fmt.Errorf("wait until %d PersistentVolumes are gone: %w", size, err)
+	}
+	s.note("all deleted after, s", time.Since(began).Seconds())
+	s.noteTraffic(since(before, s.proxy.snapshot()), float64(size))
 	return nil
 }
 
