@@ -49,14 +49,22 @@ func (in *secretsInstallation) start() {
 	in.sidecar = sidecar.Start(in.t, in.containerOptions(pod, 0))
 }
 
-// awaitAccess waits until the pods may, or may not, read the Secrets of a namespace.
-func (in *secretsInstallation) awaitAccess(namespace string, want bool) {
+// mayReadSecrets reports whether the pods may read the Secrets of a namespace.
+func (in *secretsInstallation) mayReadSecrets(namespace string) bool {
 	in.t.Helper()
 	config := must[*rest.Config](in.t)(in.Cluster.ServiceAccountConfig(in.t.Context(), in.driverNamespace, sidecar.AccountName))
-	secrets := kubernetes.NewForConfigOrDie(config).CoreV1().Secrets(namespace)
-	await.Eventually(in.t, fmt.Sprintf("access to the Secrets of %s is %t", namespace, want), func(ctx context.Context) (bool, error) {
-		_, err := secrets.Get(ctx, "absent", metav1.GetOptions{})
-		return want && apierrors.IsNotFound(err) || !want && apierrors.IsForbidden(err), nil
+	_, err := kubernetes.NewForConfigOrDie(config).CoreV1().Secrets(namespace).Get(in.t.Context(), "absent", metav1.GetOptions{})
+	if !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
+		in.t.Fatalf("reading a Secret that doesn't exist: %v", err)
+	}
+	return apierrors.IsNotFound(err)
+}
+
+// awaitAccess waits for an answer of mayReadSecrets, because a change of roles takes effect after a delay.
+func (in *secretsInstallation) awaitAccess(namespace string, want bool) {
+	in.t.Helper()
+	await.Eventually(in.t, fmt.Sprintf("access to the Secrets of %s is %t", namespace, want), func(context.Context) (bool, error) {
+		return in.mayReadSecrets(namespace) == want, nil
 	})
 }
 
@@ -108,10 +116,13 @@ func TestInstallationReadsOnlyItsOwnSecrets(t *testing.T) {
 	in.start()
 	in.awaitAccess(in.driverNamespace, true)
 
-	// The event also shows that the ClusterRole is in effect.
+	// Readiness shows that the ClusterRole is in effect.
+	in.sidecar.MustBeReady(t)
+	if in.mayReadSecrets(in.Namespace) {
+		t.Fatal("the pods may read the Secrets of another namespace")
+	}
 	in.Claim(t, fixture.Claim("data").Class(in.className))
 	wantOutput(t, in.Event(t, "data", "ProvisioningFailed"), "forbidden")
-	in.awaitAccess(in.Namespace, false)
 	if volumes := in.Driver.Volumes(); len(volumes) > 0 {
 		t.Errorf("volumes were created without the Secret: %v", volumes)
 	}
