@@ -42,7 +42,7 @@
 //
 //	Provisioning                volume, names, metadata, attributes, deadlines
 //	Clones and restores         cloneprotect, concurrency, placement, unusable
-//	Crashes and failed calls    stories, outage, habits (of real drivers), reports (of leaks)
+//	Crashes and failed calls    stories, outage, habits (of real drivers), reports (of leaks), outdated (records)
 //	Deletion and its delay      guards, delay, clock, rebind
 //	Shared or reused storage    directories, twins, older, leftover, reusedstorage
 //	Capacity, node deployment   capacity, nodecaches, nodecleanup
