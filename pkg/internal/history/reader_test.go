@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -205,9 +206,10 @@ func TestInquirerLimitsItsQuestionsAndTheirTime(t *testing.T) {
 			<-ctx.Done()
 			return false, ctx.Err()
 		})
+		quiet := klog.NewContext(t.Context(), klog.Logger{})
 		askAll := func(want Answer) {
 			for n := range questions {
-				got := i.Ask(t.Context(), Question{PV: fmt.Sprint(n)}, func() { answered <- struct{}{} }, func(err error) { notices <- err })
+				got := i.Ask(quiet, Question{PV: fmt.Sprint(n)}, func() { answered <- struct{}{} }, func(err error) { notices <- err })
 				if got != want {
 					t.Fatalf("answer %d, want %d", got, want)
 				}
