@@ -93,8 +93,9 @@ func (f ClaimFacts) waitFromEvent(event *corev1.Event) (_ Wait, stillApplies boo
 	deletion, isPending := f.Deletion(pvName)
 	w.Cause = "it gets the directory or handle of PersistentVolume " + pvName
 
-	// A call that was sent holds the PVC back even if the volume has been kept or rescued since.
-	isKept := !isPending || deletion.Level == Intended
+	// A call that was sent holds the PVC back even if the volume has been kept or rescued since. A
+	// delay that is only possible doesn't count as keeping it.
+	isKept := !isPending || (deletion.Level == Intended && deletion.Reason != ReasonUnknown)
 	if c := f.Cluster; isKept && c != nil && MayStillDelete(c.PVs[pvName], lastSeen(event), c.Now) {
 		w.Cause += ": " + DescribeHold(c.PVs[pvName])
 		return w, true
