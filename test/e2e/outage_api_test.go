@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -35,6 +36,7 @@ func TestAPIServerLostInABurstLeaksNothing(t *testing.T) {
 	for name, loseAccess := range map[string]func(*environment, *cluster.Relay){
 		"it goes away":             func(_ *environment, api *cluster.Relay) { api.Close() },
 		"the bindings are deleted": func(s *environment, _ *cluster.Relay) { s.deleteBindings() },
+		"the account is recreated": func(s *environment, _ *cluster.Relay) { s.recreateAccount() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &environment{t: t, World: sidecar.NewWorld(t, cluster.StartForTest(t, cluster.Options{}), memdriver.Config{})}
@@ -83,12 +85,30 @@ func (s *environment) deleteBindings() {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+	s.awaitDenial()
+}
 
+// recreateAccount invalidates the sidecar's token, and waits until that has taken effect.
+func (s *environment) recreateAccount() {
+	s.t.Helper()
+	accounts := s.Client.CoreV1().ServiceAccounts(s.Namespace)
+	deleteErr := accounts.Delete(s.t.Context(), sidecar.AccountName, metav1.DeleteOptions{})
+	_, createErr := accounts.Create(s.t.Context(), &corev1.ServiceAccount{Name: sidecar.AccountName}, metav1.CreateOptions{})
+	if err := errors.Join(deleteErr, createErr); err != nil {
+		s.t.Fatal(err)
+	}
+	s.awaitDenial()
+}
+
+// awaitDenial waits until the sidecar's credentials work for neither Leases nor PVs.
+func (s *environment) awaitDenial() {
+	s.t.Helper()
+	denied := func(err error) bool { return apierrors.IsForbidden(err) || apierrors.IsUnauthorized(err) }
 	account := kubernetes.NewForConfigOrDie(must[*rest.Config](s.t)(clientcmd.BuildConfigFromFlags("", s.Kubeconfig)))
 	await.Eventually(s.t, "the account is denied", func(ctx context.Context) (bool, error) {
 		_, leaseErr := account.CoordinationV1().Leases(s.Namespace).List(ctx, metav1.ListOptions{})
 		_, pvErr := account.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
-		return apierrors.IsForbidden(leaseErr) && apierrors.IsForbidden(pvErr), nil
+		return denied(leaseErr) && denied(pvErr), nil
 	})
 }
 
