@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -64,6 +65,12 @@ func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
 		observed.Err = err
 	}
 	return observed
+}
+
+// WithoutClass explains why the request of a living claim isn't repeated while its class is missing.
+func (p *Plan) WithoutClass() string {
+	return fmt.Sprintf("StorageClass %q does not exist for this driver, so the request for volume %q is not repeated. "+
+		"Restore the class, or delete the PVC", p.Class.Name, p.VolumeName())
 }
 
 // isSourceGone reports whether the claim has a data source that was not found.

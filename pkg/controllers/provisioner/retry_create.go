@@ -95,9 +95,8 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 // missingClass returns the error that holds back the calls for a living claim. An administrator may have
 // deleted the class because it names existing storage, which the claim would get and later erase.
 func missingClass(plan *provisioning.Plan) error {
-	return provisioning.WithReason(provisioning.ReasonClassMissing, outcome.With(outcome.Unchanged, fmt.Errorf(
-		"StorageClass %q does not exist for this driver, so the request for volume %q is not repeated. Restore the class, or delete the PVC",
-		plan.Class.Name, plan.VolumeName())))
+	err := outcome.With(outcome.Unchanged, errors.New(plan.WithoutClass()))
+	return provisioning.WithReason(provisioning.ReasonClassMissing, err)
 }
 
 // endOfOrphan returns the input that ends an orphaned operation early, or nil if its request is
