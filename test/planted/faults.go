@@ -28,6 +28,7 @@ const (
 	sharing      = provisioner + "/internal/sharing"
 	guardTable   = "pkg/internal/guard"
 	tracker      = "pkg/internal/deletions"
+	operations   = "pkg/operations"
 	election     = "pkg/election"
 )
 
@@ -116,6 +117,26 @@ var otherFaults = []fault{
 	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "false"),
 	// A Failed NFS PV blocks a deletion forever.
 	unit("FailedNFSVolumeBlocks", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "true"),
+	// It takes a missing PV for one that has never existed.
+	unit("OutdatedRecordTrusted", provisioner, "TestHistoryDecidesAboutARecoveredVolume", provisioner, "askHistory", "history.Never"),
+	// Its records lack the versions of the caches.
+	unit("VersionsNotRecorded", operations, "TestVersionsFollowTheWritesAndCauseNone", operations, "withVersions", "e.content"),
+	// After a restart of the API server, it assumes that the PV has never existed.
+	unit("EtcdNotAsked", "pkg/internal/history", "TestExisted", "pkg/internal/history", "askEtcd", "false, nil"),
+	// It repeats an unattended clone over the files that a user may have retained.
+	unit("UnattendedCopyReplayed", provisioner, "TestHistoryDecidesAboutARecoveredVolume", "pkg/provisioning", "mayOverwrite", "false"),
+	// It serves a PVC whose class has been deleted.
+	unit("CallWithoutClass", provisioner, "TestClaimWaitsForItsDeletedClass", provisioner, "missingClass", "nil"),
+	// A crash forgets the cleanup of a volume without a PV.
+	unit("CleanupNotRecorded", provisioner, "TestCrashesDoNotForgetARunningCleanup", provisioner, "recordCleanup", "func(bool, error) {}"),
+	// The record of that cleanup ends with its operation.
+	unit("CleanupEndsWithOperation", provisioner, "TestRunningCleanupOutlastsItsOperation", operations, "keepUntil", "time.Time{}"),
+	// It calls the driver although neither a Lease nor a PV can be written.
+	unit("NoSignOfLife", provisioner, "TestNoVolumeLeaksWhileTheAPIServerIsAway", provisioner, "needsSignOfLife", "false"),
+	// It keeps waiting for its record after another process has saved the PV.
+	unit("RecordAwaitedBesidePV", provisioner, "TestCachedPVEndsTheWaitForTheRecord", provisioner, "stopRecordWait", ""),
+	// It wants the same Lease as its rivals again and again.
+	unit("LowestLeaseAfterALoss", operations, "TestNumbersAreRandomAfterALeaseIsLost", operations, "areContended", "false"),
 	// After a reboot, it waits for the whole duration of its own Lease.
 	unit("RebootNotRecognized", election, "TestLeaseFromBeforeARebootExpiresEarly", election, "heldBeforeReboot", "false"),
 	// It takes the Lease of a living twin without waiting for its next renewal.
