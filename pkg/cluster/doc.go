@@ -42,6 +42,7 @@
 // # Special queries
 //
 //   - pending.go finds the claims that are not Bound, and the PVs of earlier claims of their names.
+//   - history.go returns the versions of the caches, for the records of operations.
 //   - pvofclaim.go finds a PV by its claim, and drivernodes.go lists the nodes that run the driver.
 //
 // # Saving memory

@@ -83,7 +83,8 @@ const (
 const (
 	// AnnOperation on a Lease is the recorded operation, as JSON. A Lease without it is free.
 	AnnOperation = "provisioner.storage.kubernetes.io/operation"
-	// AnnOperationStatus is that operation's progress, as JSON.
+	// AnnOperationStatus is that operation's progress, the resource versions of the sidecar's caches, and a
+	// DeleteVolume call that may still be running, as JSON.
 	AnnOperationStatus = "provisioner.storage.kubernetes.io/operation-status"
 	// AnnForgetOperation set to "true" on a Lease ends its operation, which can leave a volume behind.
 	AnnForgetOperation = "provisioner.storage.kubernetes.io/forget"
