@@ -16,7 +16,7 @@ const (
 	watchLags = "the deletion waits until the sidecar's watch of PVCs has caught up, because a new PVC might request the volume"
 	// noCause is the answer if nothing is known to be in the way. The scene has no driver to ask.
 	noCause = "the cause is unknown: the driver was not asked"
-	wasSent = "the driver was asked to delete the volume at .*deletion-sent"
+	wasSent = "the driver may have been asked to delete the volume at .*deletion-sent"
 )
 
 func timeAgo(age time.Duration) metav1.Time { return metav1.NewTime(time.Now().Add(-age)) }
@@ -114,9 +114,9 @@ func TestClaimThatWaitsForAStampedVolume(t *testing.T) {
 	due, justSent, waiting := releasedFor(time.Hour), stamped(time.Minute), successorWaits(time.Second)
 	delayed := func(s *scene) { metav1.SetMetaDataAnnotation(&s.class.ObjectMeta, wellknown.AnnDeleteDelay, "24h") }
 	expectAnswers(t, map[string]trouble{
-		"it has got Retain":  {steps: steps{due, justSent, retained, waiting}, args: next, explains: named, shows: "pv-data: the driver was asked"},
-		"it has got a delay": {steps: steps{due, justSent, delayed, waiting}, args: next, explains: named, shows: "pv-data: the driver was asked"},
-		"it is bound again":  {steps: steps{justSent, waiting}, args: next, explains: named, shows: "pv-data: the driver was asked"},
+		"it has got Retain":  {steps: steps{due, justSent, retained, waiting}, args: next, explains: named, shows: "pv-data: the driver may have been asked"},
+		"it has got a delay": {steps: steps{due, justSent, delayed, waiting}, args: next, explains: named, shows: "pv-data: the driver may have been asked"},
+		"it is bound again":  {steps: steps{justSent, waiting}, args: next, explains: named, shows: "pv-data: the driver may have been asked"},
 		"it is still due": {
 			steps: steps{releasedFor(2 * time.Minute), justSent, waiting}, args: next,
 			explains: "pv-data, and is waiting for the deletion", shows: "WaitForDeletion.*pv-data",

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	sentDoubt = "the driver was asked to delete the volume at"
+	sentDoubt = "the driver may have been asked to delete the volume at"
 	dataSafe  = "the data is safe"
 )
 

@@ -22,9 +22,9 @@ func SentSinceRelease(pv *corev1.PersistentVolume) bool {
 	return isReleased && !sentAt.IsZero() && !sentAt.Before(timeOrZero(pv.Status.LastPhaseTransitionTime))
 }
 
-// DescribeSent says when the driver got the last DeleteVolume call for pv, which must have a stamp.
+// DescribeSent says when pv was last stamped. The deleter can still drop the call after that.
 func DescribeSent(pv *corev1.PersistentVolume) string {
-	return fmt.Sprintf("the driver was asked to delete the volume at %s (annotation %s)",
+	return fmt.Sprintf("the driver may have been asked to delete the volume at %s (annotation %s)",
 		Time(deletions.SentAt(pv)), wellknown.AnnDeletionSent)
 }
 
