@@ -120,7 +120,7 @@ func (i *inspector) readCaches() {
 	i.set("informers", "awaited", namesIn(i.at(i.informers, "list")))
 	i.add("informers", "attachments are optional", i.at(i.informers, "attachments.optional"))
 	i.add("informers", "never a standby", i.at(i.informers, "noStandby"))
-	i.add("informers", "start from watch cache", i.at(i.informers, "pvs.startsFromWatchCache"))
+	i.add("informers", "start from watch cache", i.at(i.informers, "claims.startsFromWatchCache"))
 	i.set("informers", "have caught up", when(i.informers.CaughtUp(cluster.PVs), yes))
 	i.set("informers", "only this node", when(!i.at(i.informers, "pvs.filter").IsNil(), yes))
 	i.add("informers", "PVs by claim", i.at(i.informers, "pvsByClaimUID"))
