@@ -58,7 +58,7 @@ func (i *Informers) RecentAsOf() time.Time {
 	return r.asOf
 }
 
-// AwaitRecent returns nil once RecentAsOf has reached since, which must be at least RenewCheckAfter ago.
+// AwaitRecent returns nil once RecentAsOf has reached since, which must not be in the future.
 // It waits only as long as a check usually takes, and not at all if one is held up. It then returns the
 // cause, and the caller should ask again with the same time, which even a slow cache reaches in the end.
 func (i *Informers) AwaitRecent(ctx context.Context, since time.Time) error {

@@ -93,6 +93,8 @@ var otherFaults = []fault{
 	unit("CachesNotChecked", deleter, "TestLateDeletionSeesWhatALaggingWatchHides", deleter, "awaitRecent", "nil"),
 	// After a second, it deletes although the cache still has the volume's PVC.
 	unit("ClaimLagNotAwaited", deleter, "TestCopyOfAClaimBehindALaggingWatchKeepsTheVolume", deleter, "claimLags", "false"),
+	// A node relies on seeing a PVC go that it has never cached.
+	unit("UncachedClaimAssumedGone", deleter, "TestNodeChecksItsCachesForAVolumeThatItHasNotProvisioned", deleter, "mayNotCacheClaim", "false"),
 	// It trusts the caches however long an attempt has taken.
 	unit("SlowAttemptGoesOn", deleter, "TestSlowAttemptStartsOverOnce", deleter, "hasOutlastedCheck", "false"),
 	// It waits forever for a dead watch.

@@ -53,20 +53,35 @@ func (c *Controller) awaitCaches(ctx context.Context, pv *corev1.PersistentVolum
 		// The PVC may really exist, which the reads of this attempt find out; see claimLags.
 	}
 
-	// While the deletion waits, it keeps asking about the same time. A cache that is always behind
-	// would otherwise never be recent enough.
-	dueAt := cmp.Or(pvState.dueAt, time.Now())
-	err := c.awaitRecent(ctx, pv, dueAt.Add(-recentFor))
+	// While the deletion keeps asking, it asks about the same time. A cache that is always behind would
+	// otherwise never be recent enough. After a longer stay in the queue, that time is too old.
+	dueAt := time.Now()
+	if time.Since(pvState.askedAt) <= recentFor {
+		dueAt = pvState.dueAt
+	}
+	since := dueAt.Add(-recentFor)
+	if c.mayNotCacheClaim(pv) && since.Before(pvState.seenAt) {
+		since = pvState.seenAt
+	}
+
+	err := c.awaitRecent(ctx, pv, since)
 	switch {
 	case err != nil:
 		c.states.update(pv.UID, pv.Name, func(s *state) {
-			s.dueAt = dueAt
+			s.dueAt, s.askedAt = dueAt, time.Now()
 			s.waitingSince = cmp.Or(s.waitingSince, dueAt)
 		})
-	case !pvState.dueAt.IsZero():
-		c.states.update(pv.UID, pv.Name, func(s *state) { s.dueAt = time.Time{} })
+	case !pvState.askedAt.IsZero():
+		c.states.update(pv.UID, pv.Name, func(s *state) { s.askedAt = time.Time{} })
 	}
 	return err
+}
+
+// mayNotCacheClaim reports whether the cache of a node may have dropped the PVC of pv, which it keeps for
+// certain only if the node has provisioned that PVC. A check must then make up for cacheHasClaim.
+func (c *Controller) mayNotCacheClaim(pv *corev1.PersistentVolume) bool {
+	node := c.reader.Node
+	return node != "" && (!c.settings.MadeOn(pv, node) || !c.settings.NamedForItsClaim(pv))
 }
 
 // awaitRecent returns an error unless the caches have every change from before since.
@@ -86,6 +101,10 @@ func (c *Controller) awaitRecent(ctx context.Context, pv *corev1.PersistentVolum
 // recentAsOf returns the latest time at which the caches are taken to have been complete. The release
 // of pv counts as such a time, so that a prompt deletion costs no request.
 func (c *Controller) recentAsOf(pv *corev1.PersistentVolume) time.Time {
+	if c.mayNotCacheClaim(pv) {
+		return c.informers.RecentAsOf()
+	}
+
 	// The timestamp reveals a release that was seen late, and seenAt makes up for a clock that is behind.
 	asOf := c.states.get(pv.UID).seenAt
 	if released := pv.Status.LastPhaseTransitionTime; released != nil {

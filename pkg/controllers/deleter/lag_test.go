@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -427,6 +428,52 @@ func TestOneCheckServesABacklog(t *testing.T) {
 			w.Errorf("%d checks of the caches", checks)
 		}
 	})
+}
+
+// The volumes begin to wait during an outage. The last one gets a worker much later.
+func TestCheckFromBeforeAStayInTheQueueDoesNotCount(t *testing.T) {
+	inLinkedWorld(t, func(w *world) {
+		var names []string
+		for i := range 11 {
+			names = append(names, fmt.Sprint("pv-", i))
+		}
+		w.answer = func(string) error { time.Sleep(time.Minute); return nil }
+		w.startDelayed(names...)
+		w.link.interceptWith(until(62*time.Second, refuseIf((*linkRequest).isVersionQuery, unavailable)))
+		w.pass(90 * time.Second)
+		w.wantCalls(10)
+
+		last := slices.IndexFunc(names, func(name string) bool { return !slices.Contains(w.called(), "handle-"+name) })
+		w.link.killWatch(claims)
+		w.add(copyOfClaim(names[last]))
+		w.pass(10 * time.Minute)
+		w.wantCalls(10)
+	})
+}
+
+// The cache of a node may drop a Bound PVC that the node hasn't provisioned, so it can't see that go.
+func TestNodeChecksItsCachesForAVolumeThatItHasNotProvisioned(t *testing.T) {
+	t.Parallel()
+	for name, isImported := range map[string]bool{"imported": true, "provisioned": false} {
+		t.Run(name, func(t *testing.T) {
+			inLinkedWorld(t, func(w *world) {
+				w.configure = func(s *kit.Setup) { s.Node = &kit.Node{Name: "here"} }
+				w.add(fixture.Secret("default", "unrelated", nil))
+				w.start()
+				w.link.delay(claims, 3*time.Second)
+				pv := released("pvc-1").BoundTo(fixture.Claim("data").UID("1").Obj()).Obj()
+				if !isImported {
+					pv.Spec.CSI.VolumeAttributes = map[string]string{wellknown.AttributeIdentity: "1-2-" + driverName + "-here"}
+					w.add(pv)
+					w.wantCallWithin(0, 0, 0)
+					return
+				}
+				w.add(copyOfClaim(pv.Name), pv)
+				w.pass(time.Minute)
+				w.wantCalls(0)
+			})
+		})
+	}
 }
 
 // The attempt begins right after the release, and the watch of attachments dies while it hangs.

@@ -82,10 +82,11 @@ func (c *Controller) inheritStamp(pv *corev1.PersistentVolume) {
 // endStampIfDeleted ends the wait for the call of a process that has run beside this one, as during a
 // rolling update, if that process has removed the PV. It does so only after the driver's confirmation.
 func (c *Controller) endStampIfDeleted(gone *corev1.PersistentVolume) {
-	isConcurrent := !deletions.SentAt(gone).Before(c.startedAt.Truncate(time.Second))
+	sentAt := deletions.SentAt(gone)
+	isConcurrent := !sentAt.Before(c.startedAt.Truncate(time.Second))
 	wasDue := volume.ShouldDelete(gone) || guard.HasGivenUp(gone)
 	if isConcurrent && wasDue && c.states.get(gone.UID).volume != volumeLeftToTwin {
-		c.deletions.Confirmed(gone.UID)
+		c.deletions.Confirmed(gone.UID, sentAt)
 	}
 }
 

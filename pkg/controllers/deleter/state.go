@@ -41,8 +41,9 @@ type releaseState struct {
 	seenAt time.Time
 	// claimIsGone is set once the API server has shown that the cached PVC of the volume is outdated.
 	claimIsGone bool
-	// dueAt is when the deletion began to wait for a check of the caches, or zero if it doesn't wait.
-	dueAt time.Time
+	// dueAt is when the deletion began to wait for a check of the caches. askedAt is when it last asked
+	// for the result, or zero if it doesn't wait.
+	dueAt, askedAt time.Time
 	// startedOver is set if the last attempt took too long to rely on the caches.
 	startedOver bool
 	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.

@@ -49,7 +49,7 @@ func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume
 	c.states.update(pv.UID, pv.Name, func(s *state) {
 		s.gaugeStatus = status
 		s.backingOff = backingOff
-		s.dueAt = time.Time{} // A check of the caches from before this wait won't count after it.
+		s.askedAt = time.Time{} // A check of the caches from before this wait won't count after it.
 		if judged.Action != guard.AwaitSidecar {
 			s.waitingSince = time.Time{}
 		}

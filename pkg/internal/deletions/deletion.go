@@ -54,7 +54,8 @@ const (
 // inherit records the call of an earlier process. An unanswered call of this process is later, and so
 // settles later too.
 func (d *deletion) inherit(settlesAt time.Time) {
-	if d.phase == finished || d.phase == inherited || d.phase == stamped {
+	isLaterStamp := d.phase == stamped && settlesAt.After(d.settlesAt) // A lagging cache can show an older one.
+	if d.phase == finished || d.phase == inherited || isLaterStamp {
 		d.phase = stamped
 		d.settlesAt = settlesAt
 	}

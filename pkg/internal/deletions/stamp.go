@@ -73,17 +73,18 @@ func (t *Tracker) Inherit(uid pvOrClaimUID, v provisioning.Volume, sentAt time.T
 	}
 	settlesAt := t.heldAfter(ended)
 	call := stamp{uid, sentAt.Unix()}
-	if !time.Now().Before(settlesAt) || t.stamps[call] || t.erased[uid] {
+	if _, isKnown := t.stamps[call]; isKnown || t.erased[uid] || !time.Now().Before(settlesAt) {
 		return
 	}
-	put(&t.stamps, call, true)
+	put(&t.stamps, call, false)
 	t.deletionOf(uid, v).inherit(settlesAt)
 }
 
-// Confirmed ends the wait for a stamped call, because the process that sent it has seen it succeed.
-func (t *Tracker) Confirmed(pv pvUID) {
+// Confirmed ends the wait for a stamped call, because the other process that sent it at sentAt has seen
+// it succeed. It ignores a stamp of this process.
+func (t *Tracker) Confirmed(pv pvUID, sentAt time.Time) {
 	t.update(pv, func(d *deletion) {
-		if d.phase == stamped {
+		if isOwn := t.stamps[stamp{pv, sentAt.Unix()}]; d.phase == stamped && !isOwn {
 			d.phase = finished
 		}
 	})

@@ -51,8 +51,8 @@ type Tracker struct {
 	notInherited map[pvUID]bool
 	// erased has the PVs in notInherited whose volume this process has deleted.
 	erased map[pvUID]bool
-	// stamps has the calls that Inherit must ignore. It outlives their PVs, of which a caller may still
-	// have a copy, and is dropped once no stamp counts anymore.
+	// stamps has the calls that Inherit must ignore, with true for those of this process. It outlives
+	// their PVs, of which a caller may still have a copy, and is dropped once no stamp counts anymore.
 	stamps map[stamp]bool
 
 	// waiters are the claims that wait for a deletion.
@@ -119,9 +119,7 @@ func (t *Tracker) MayInherit(at time.Time) bool {
 func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	d := t.deletionOf(uid, v)
-	d.announced = true
-	d.expectedUntil = time.Time{}
+	t.deletionOf(uid, v).announced = true
 }
 
 // Expect records that v is about to be deleted, and that only a lagging watch holds that up. A PVC with
@@ -178,6 +176,7 @@ func (t *Tracker) End(uid pvOrClaimUID, sent bool, err error) {
 			return
 		}
 
+		d.expectedUntil = time.Time{}
 		for _, c := range t.creations {
 			c.overlapped = append(c.overlapped, d.volume.Handle)
 		}
