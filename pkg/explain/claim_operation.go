@@ -144,9 +144,11 @@ func (x *Explainer) planNextCall(
 		expl.addNotef("The PVC no longer needs the volume, which can leak unless a retry succeeds. "+
 			"If the StorageClass has changed, the operation ends with a report. %s.", waits.OrphanWayOut)
 		return recorded.Plan
-	case class == nil, op.Node != x.Reader.Node:
-		// Without a class that this driver serves, the sidecar repeats the recorded request. This
-		// command can't rebuild the request of another node's sidecar.
+	case class == nil:
+		expl.Cause = recorded.Plan.WithoutClass()
+		expl.refuse(expl.Cause)
+		return nil
+	case op.Node != x.Reader.Node: // This command can't rebuild the request of another node's sidecar.
 		return recorded.Plan
 	default:
 		return x.replan(ctx, expl, recorded, class)

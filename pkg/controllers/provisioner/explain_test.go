@@ -164,7 +164,11 @@ func TestExplainRecordedOperation(t *testing.T) {
 		"the PersistentVolume is there": {func(w *world) {
 			w.put(fixture.PV("pvc-uid-of-c").ProvisionedBy(driverName).BoundTo(w.live("c")).Obj())
 		}, explain.AnswerNothing, "NoPersistentVolume"},
-		"its class is gone": {func(w *world) { w.remove(w.api.Class("fast")) }, explain.AnswerRefuse, "SecretsUnchanged"},
+		"its class is gone": {func(w *world) { w.remove(w.api.Class("fast")) }, explain.AnswerRefuse, ""},
+		"its class is gone, and the claim is going": {func(w *world) {
+			w.remove(w.api.Class("fast"))
+			w.terminate("c")
+		}, explain.AnswerRefuse, "SecretsUnchanged"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, nil, func(t *testing.T, w *world) {
