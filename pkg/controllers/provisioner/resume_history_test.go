@@ -92,11 +92,11 @@ func TestHistoryDecidesAboutARecoveredVolume(t *testing.T) {
 			isClone: true, lacksVersions: true, meanwhile: deletedLongAgo, wantVolumes: 1, wantReport: otherProvisioner,
 		},
 	} {
+		flags := withVersions
+		if tc.lacksVersions {
+			flags = nil
+		}
 		t.Run(name, func(t *testing.T) {
-			flags := withVersions
-			if tc.lacksVersions {
-				flags = nil
-			}
 			inWorld(t, flags, func(t *testing.T, w *world) {
 				w.dieDuringCall(tc.isClone)
 				tc.meanwhile(w)

@@ -43,11 +43,12 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 
 	// The PersistentVolume may be missing because a user has removed it, and has kept its volume.
 	answer := c.askHistory(ctx, state.Operation, claim)
-	if answer == history.Pending {
+	switch answer {
+	case history.Pending:
 		return loop.Wait()
-	}
-	if answer == history.Existed {
+	case history.Existed:
 		return c.endOutdated(ctx, p)
+	case history.Never, history.Lost: // The operation continues.
 	}
 
 	// The standing says whether the claim still needs the volume (Living), no longer needs it
