@@ -46,13 +46,20 @@ func TestAPIServerLostInABurstLeaksNothing(t *testing.T) {
 			}
 			defer api.Close()
 
+			args := []string{"--leader-election", "--shutdown-drain-timeout=1s", fmt.Sprint("--worker-threads=", workers)}
+			leader := sidecar.Start(t, s.inOnePod(append(slices.Clone(args), "--timeout=5m", "--master="+api.URL())...))
+			// Until a PVC and a PV have changed, a new leader reads each claim live, which would prevent the calls too.
+			s.Claim(t, fixture.Claim("first").Class(s.defaultClass()))
+			s.Bound(t, "first")
+			s.DeleteClaim(t, "first")
+			s.Empty(t)
+			s.Driver.ForgetCalls()
+
 			block, unblock := memdriver.Block("CreateVolume")
 			s.Driver.Add(block)
 			for i := range claims {
 				s.Claim(t, fixture.Claim(fmt.Sprint("c", i)).Class(s.defaultClass()))
 			}
-			args := []string{"--leader-election", "--shutdown-drain-timeout=1s", fmt.Sprint("--worker-threads=", workers)}
-			leader := sidecar.Start(t, s.inOnePod(append(slices.Clone(args), "--timeout=5m", "--master="+api.URL())...))
 			await.Until(t, "each worker has called the driver", func() bool { return len(s.Driver.Calls("CreateVolume")) >= workers })
 
 			loseAccess(s, api)
