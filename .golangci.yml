@@ -112,6 +112,8 @@ linters:
             - github.com/csi-sidecars/external-provisioner/pkg/outcome$
             - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
             - github.com/csi-sidecars/external-provisioner/pkg/text$
+            - github.com/csi-sidecars/external-provisioner/pkg/volume$
+            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
         outside-controllers:
           files: ["**/pkg/**/*.go", "!**/pkg/{app,controllers}/**", "!$test"]
           deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]

@@ -95,8 +95,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	}
 	byHandle := pvsByHandle(trim.handle)
 
-	core := cfg.Client.CoreV1()
-	storage := cfg.Client.StorageV1()
+	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
 	var errs []error
 	// newCache applies the settings that all caches share, and gathers the errors.
 	newCache := func(c CacheConfig) *Cache {

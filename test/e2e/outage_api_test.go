@@ -28,6 +28,8 @@ import (
 
 // The leader loses the API server in a burst, and then its lease. The claims are deleted before its
 // successor starts, so only a record can lead that successor to a volume.
+//
+//nolint:tparallel // Each case has a control plane and a burst of its own, which would starve the others.
 func TestAPIServerLostInABurstLeaksNothing(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it waits for the loss of a leader lease")

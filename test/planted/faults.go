@@ -90,59 +90,66 @@ var otherFaults = []fault{
 	}},
 
 	// A late deletion trusts the caches.
-	unit("CachesNotChecked", deleter, "TestLateDeletionSeesWhatALaggingWatchHides", deleter, "awaitRecent", "nil"),
+	unit("CachesNotChecked", deleter, "TestLateDeletionSeesWhatALaggingWatchHides", shortcut{deleter, "awaitRecent", "nil"}),
 	// After a second, it deletes although the cache still has the volume's PVC.
-	unit("ClaimLagNotAwaited", deleter, "TestCopyOfAClaimBehindALaggingWatchKeepsTheVolume", deleter, "claimLags", "false"),
+	unit("ClaimLagNotAwaited", deleter, "TestCopyOfAClaimBehindALaggingWatchKeepsTheVolume", shortcut{deleter, "claimLags", "false"}),
 	// A node relies on seeing a PVC go that it has never cached.
-	unit("UncachedClaimAssumedGone", deleter, "TestNodeChecksItsCachesForAVolumeThatItHasNotProvisioned", deleter, "mayNotCacheClaim", "false"),
+	unit("UncachedClaimAssumedGone", deleter, "TestNodeChecksItsCachesForAVolumeThatItHasNotProvisioned",
+		shortcut{deleter, "mayNotCacheClaim", "false"}),
 	// It trusts the caches however long an attempt has taken.
-	unit("SlowAttemptGoesOn", deleter, "TestSlowAttemptStartsOverOnce", deleter, "hasOutlastedCheck", "false"),
+	unit("SlowAttemptGoesOn", deleter, "TestSlowAttemptStartsOverOnce", shortcut{deleter, "hasOutlastedCheck", "false"}),
 	// It waits forever for a dead watch.
-	unit("DeadWatchStays", deleter, "TestCheckOfTheCachesEnds", "pkg/cluster", "restartWatch", ""),
+	unit("DeadWatchStays", deleter, "TestCheckOfTheCachesEnds", shortcut{"pkg/cluster", "restartWatch", ""}),
 	// It waits forever for an API server that can't tell.
-	unit("CheckNeverGivesUp", deleter, "TestCheckOfTheCachesEnds", "pkg/cluster", "cannotTell", "false"),
+	unit("CheckNeverGivesUp", deleter, "TestCheckOfTheCachesEnds", shortcut{"pkg/cluster", "cannotTell", "false"}),
 	// A recreated PVC gets the old files while a lagging watch holds their deletion.
-	unit("DeletionNotExpected", deleter, "TestRecreatedClaimWaitsWhileTheWatchHoldsTheDeletion", tracker, "Expect", ""),
+	unit("DeletionNotExpected", deleter, "TestRecreatedClaimWaitsWhileTheWatchHoldsTheDeletion", shortcut{tracker, "Expect", ""}),
 	// A PVC waits for a repeat that a lagging watch holds back.
-	unit("DelayedRepeatAwaited", deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack", tracker, "Delayed", ""),
+	unit("DelayedRepeatAwaited", deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack", shortcut{tracker, "Delayed", ""}),
 	// A new process ignores the calls that its predecessor has stamped.
-	unit("StampIgnored", provisioner, "TestClaimWaitsForAStampedCallAfterARestart", tracker, "Inherit", ""),
+	unit("StampIgnored", provisioner, "TestClaimWaitsForAStampedCallAfterARestart", shortcut{tracker, "Inherit", ""}),
 	// It forgets a stamp if the PV is removed before a new PVC comes.
-	unit("StampForgotten", deleter, "TestNewProcessHonorsAStampWhateverHasChanged", deleter, "inheritStamp", ""),
+	unit("StampForgotten", deleter, "TestNewProcessHonorsAStampWhateverHasChanged", shortcut{deleter, "inheritStamp", ""}),
 	// Each stamp ends the backoff of a failing deletion.
-	unit("StampSkipsBackoff", deleter, "TestStampDoesNotSkipTheBackoff", deleter, "isOnlyStamped", "false"),
+	unit("StampSkipsBackoff", deleter, "TestStampDoesNotSkipTheBackoff", shortcut{deleter, "isOnlyStamped", "false"}),
 	// A PVC waits for a call that another process has seen succeed.
-	unit("ConfirmedCallHolds", deleter, "TestRemovalOfAStampedPV", deleter, "endStampIfDeleted", ""),
+	unit("ConfirmedCallHolds", deleter, "TestRemovalOfAStampedPV", shortcut{deleter, "endStampIfDeleted", ""}),
 	// undelete calls the data safe after a DeleteVolume call.
-	unit("SentDeletionOverlooked", undelete, "TestUndeleteAfterDeleteVolumeWasSent", undelete, "deletionSent", "false"),
+	unit("SentDeletionOverlooked", undelete, "TestUndeleteAfterDeleteVolumeWasSent", shortcut{undelete, "deletionSent", "false"}),
 	// A hand-written NFS PV protects nothing without a delete delay.
-	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "false"),
+	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay",
+		shortcut{guardTable, "isWantedStaticNFS", "false"}),
 	// A Failed NFS PV blocks a deletion forever.
-	unit("FailedNFSVolumeBlocks", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay", guardTable, "isWantedStaticNFS", "true"),
+	unit("FailedNFSVolumeBlocks", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay",
+		shortcut{guardTable, "isWantedStaticNFS", "true"}),
 	// It takes a missing PV for one that has never existed.
-	unit("OutdatedRecordTrusted", provisioner, "TestHistoryDecidesAboutARecoveredVolume", provisioner, "askHistory", "history.Never"),
+	unit("OutdatedRecordTrusted", provisioner, "TestHistoryDecidesAboutARecoveredVolume",
+		shortcut{provisioner, "askHistory", "history.Never"}),
 	// Its records lack the versions of the caches.
-	unit("VersionsNotRecorded", operations, "TestVersionsFollowTheWritesAndCauseNone", operations, "withVersions", "e.content"),
+	unit("VersionsNotRecorded", operations, "TestVersionsFollowTheWritesAndCauseNone", shortcut{operations, "withVersions", "e.content"}),
 	// After a restart of the API server, it assumes that the PV has never existed.
-	unit("EtcdNotAsked", "pkg/internal/history", "TestExisted", "pkg/internal/history", "askEtcd", "false, nil"),
+	unit("EtcdNotAsked", "pkg/internal/history", "TestExisted", shortcut{"pkg/internal/history", "askEtcd", "false, nil"}),
 	// It repeats an unattended clone over the files that a user may have retained.
-	unit("UnattendedCopyReplayed", provisioner, "TestHistoryDecidesAboutARecoveredVolume", "pkg/provisioning", "mayOverwrite", "false"),
+	unit("UnattendedCopyReplayed", provisioner, "TestHistoryDecidesAboutARecoveredVolume",
+		shortcut{"pkg/provisioning", "mayOverwrite", "false"}),
 	// It serves a PVC whose class has been deleted.
-	unit("CallWithoutClass", provisioner, "TestClaimWaitsForItsDeletedClass", provisioner, "missingClass", "nil"),
+	unit("CallWithoutClass", provisioner, "TestClaimWaitsForItsDeletedClass", shortcut{provisioner, "missingClass", "nil"}),
 	// A crash forgets the cleanup of a volume without a PV.
-	unit("CleanupNotRecorded", provisioner, "TestCrashesDoNotForgetARunningCleanup", provisioner, "recordCleanup", "func(bool, error) {}"),
+	unit("CleanupNotRecorded", provisioner, "TestCrashesDoNotForgetARunningCleanup",
+		shortcut{provisioner, "recordCleanup", "func(bool, error) {}"}),
 	// The record of that cleanup ends with its operation.
-	unit("CleanupEndsWithOperation", provisioner, "TestRunningCleanupOutlastsItsOperation", operations, "keepUntil", "time.Time{}"),
+	unit("CleanupEndsWithOperation", provisioner, "TestRunningCleanupOutlastsItsOperation",
+		shortcut{operations, "keepUntil", "time.Time{}"}),
 	// It calls the driver although neither a Lease nor a PV can be written.
-	unit("NoSignOfLife", provisioner, "TestNoVolumeLeaksWhileTheAPIServerIsAway", provisioner, "needsSignOfLife", "false"),
+	unit("NoSignOfLife", provisioner, "TestNoVolumeLeaksWhileTheAPIServerIsAway", shortcut{provisioner, "needsSignOfLife", "false"}),
 	// It keeps waiting for its record after another process has saved the PV.
-	unit("RecordAwaitedBesidePV", provisioner, "TestCachedPVEndsTheWaitForTheRecord", provisioner, "stopRecordWait", ""),
+	unit("RecordAwaitedBesidePV", provisioner, "TestCachedPVEndsTheWaitForTheRecord", shortcut{provisioner, "stopRecordWait", ""}),
 	// It wants the same Lease as its rivals again and again.
-	unit("LowestLeaseAfterALoss", operations, "TestNumbersAreRandomAfterALeaseIsLost", operations, "areContended", "false"),
+	unit("LowestLeaseAfterALoss", operations, "TestNumbersAreRandomAfterALeaseIsLost", shortcut{operations, "areContended", "false"}),
 	// After a reboot, it waits for the whole duration of its own Lease.
-	unit("RebootNotRecognized", election, "TestLeaseFromBeforeARebootExpiresEarly", election, "heldBeforeReboot", "false"),
+	unit("RebootNotRecognized", election, "TestLeaseFromBeforeARebootExpiresEarly", shortcut{election, "heldBeforeReboot", "false"}),
 	// It takes the Lease of a living twin without waiting for its next renewal.
-	unit("TwinNotAwaited", election, "TestLivingTwinKeepsItsLease", election, "renewalOverdueAt", "time.Time{}"),
+	unit("TwinNotAwaited", election, "TestLivingTwinKeepsItsLease", shortcut{election, "renewalOverdueAt", "time.Time{}"}),
 
 	// The sweep must notice each of these.
 	{"DeletedHandleSaved", []suite{window("HandleBeingDeleted")}, []shortcut{{sharing, "CheckNotDeleted", "nil"}}},
@@ -280,7 +287,7 @@ func init() {
 // listGuards is the value of faultVariable with which the build prints the names of the guards.
 const listGuards = "list"
 
-// unit returns a fault that a test of testPkg catches, and that makes one function of pkg return at once.
-func unit(name, testPkg, test, pkg, function, result string) fault {
-	return fault{name, []suite{only(testPkg, test)}, []shortcut{{pkg, function, result}}}
+// unit returns a fault that one unit test catches.
+func unit(name, pkg, test string, planted shortcut) fault {
+	return fault{name, []suite{only(pkg, test)}, []shortcut{planted}}
 }

@@ -7,10 +7,12 @@ import (
 	"net/url"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 )
@@ -52,12 +54,12 @@ func (r *linkRequest) isVersionQuery() bool { return r.Verb == "list" && r.query
 // inLinkedWorld is inWorld with watches as the API server has them, so that checks of the caches work.
 func inLinkedWorld(t *testing.T, test func(w *world)) {
 	t.Helper()
-	inWorld(t, func(w *world) {
-		w.link = &link{
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := &link{
 			api: fakeapi.NewTransport(), lags: map[string]time.Duration{}, deadWatches: map[string]int{}, watches: map[string]int{},
 		}
-		w.client = w.link.api.Server
-		test(w)
+		test(&world{T: t, client: l.api.Server, link: l, recorder: record.NewFakeRecorder(10000)})
 	})
 }
 
