@@ -64,7 +64,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		input.Changed = recordedPlan.ClassChanged(class)
 	case input.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	case class == nil:
+	case class == nil && c.secretsChanged(p, recordedPlan) == "": // Otherwise, prepareRetry holds the call.
 		input.Err = missingClass(recordedPlan)
 	case state.Calls.LastInvalid && c.sharing.HasEarlierName(state.Plan):
 		// The driver has rejected the request as invalid, so the volume may get the name that the
@@ -134,17 +134,12 @@ func withoutName(plan *provisioning.Plan) *provisioning.Plan {
 // operation. If the call has to wait, prepareRetry returns nil and sets p.next.
 func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisioning.PrepareCall) provisioning.Input {
 	op := p.operation()
-	// A plan from an earlier process was read from a Lease, which others may be able to write. Its
-	// Secret is used only if the StorageClass still names that Secret.
-	if op.Recovered {
-		class := c.cache.Class(call.Plan.Class.Name)
-		if cause := c.settings.SecretsChanged(call.Plan, class, p.cachedClaim, c.translator); cause != "" {
-			trace.Fail(ctx, errors.New(cause))
-			klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
-				"volume", call.Plan.VolumeName(), "reason", cause)
-			c.attemptFailed(p.claim, provisioning.ReasonClassMissing)
-			return provisioning.Stuck{Cause: cause}
-		}
+	if cause := c.secretsChanged(p, call.Plan); cause != "" {
+		trace.Fail(ctx, errors.New(cause))
+		klog.FromContext(ctx).Info("Cannot resume the operation of an earlier process",
+			"volume", call.Plan.VolumeName(), "reason", cause)
+		c.attemptFailed(p.claim, provisioning.ReasonClassMissing)
+		return provisioning.Stuck{Cause: cause}
 	}
 
 	plan, err := c.withFullTopology(ctx, call.Plan)
@@ -170,6 +165,15 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 		c.claimQueue.Forget(p.uid) // A changed request starts with the shortest backoff.
 	}
 	return provisioning.Retried{Plan: plan, Replaces: call.Replaces, Changed: call.Changed}
+}
+
+// secretsChanged returns why the plan's Secrets must not be used, or "". A plan from an earlier process
+// was read from a Lease, which others may be able to write, so the StorageClass must still name them.
+func (c *Controller) secretsChanged(p *pass, plan *provisioning.Plan) string {
+	if !p.operation().Recovered {
+		return ""
+	}
+	return c.settings.SecretsChanged(plan, c.cache.Class(plan.Class.Name), p.cachedClaim, c.translator)
 }
 
 // forcedEnd returns the input that ends an operation which this process must not continue.
