@@ -61,7 +61,7 @@ var (
 		"|kubectl csi.provisioner (?:undelete|operations forget) [^`\n]*")
 	// ofOtherObjects matches those that change no existing PV, PVC or Lease of the user. Other tests run them.
 	ofOtherObjects = regexp.MustCompile(`^kubectl (?:` +
-		`\w+ (?:--overwrite )?(?:storageclass|statefulset|clusterrolebinding|deploy/)` +
+		`\w+ (?:--overwrite )?(?:storageclass|statefulset|(?:cluster)?rolebinding|deploy/)` +
 		`|(?:apply|delete) (?:-n NAMESPACE )?-[fk] (?:deploy/|my-driver|second-driver|MANIFESTS|DIRECTORY)` +
 		`|apply -f -$|patch --local |delete --cascade=orphan$|replace --force$|delete pv --all$)`)
 )
