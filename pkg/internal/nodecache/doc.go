@@ -22,6 +22,8 @@
 //   - The guard ClaimDeleted looks for PVCs that ask for a volume, and those PVCs aren't Bound, so
 //     they are stored. The PVC in claimRef is read before the deletion. So are the PVCs of released
 //     twins, with one exception that the design page describes.
+//   - A deletion waits until its PVC has left the cache. If the node hasn't provisioned that PVC, the
+//     cache may never have had it, so the deleter also checks that the caches are recent.
 //   - Bound PVCs don't count for the guard NoClaimToRebind, and don't hold a data source's finalizer.
 //   - The guard ClonesFinished and the provisioner treat an unfinished operation as unwanted whether
 //     its PVC is Bound or missing. The PVC is read where the difference decides about data.
