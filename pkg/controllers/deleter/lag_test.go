@@ -48,14 +48,15 @@ func copyOfClaim(pvName string) *corev1.PersistentVolumeClaim {
 	return fixture.Claim("copy").UID("copy").Volume(pvName).Obj()
 }
 
-// startDelayed starts with volumes whose delete delay ends after a minute.
-func (w *world) startDelayed(names ...string) {
+// startDelayed starts with volumes whose delete delay ends after a minute. It returns that end,
+// counted like the times of the calls.
+func (w *world) startDelayed(names ...string) (delayEnds time.Duration) {
+	end := time.Now().Add(time.Minute)
 	for _, name := range names {
 		w.add(releasedAgo(released(name).Annotation(wellknown.AnnDeleteDelay, "1m"), 0))
 	}
-	began := time.Now()
 	w.start()
-	w.began = began
+	return end.Sub(w.began)
 }
 
 // wantCallWithin checks that the only call has come in that span after from.
@@ -371,7 +372,7 @@ func TestCheckOfTheCachesEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inLinkedWorld(t, func(w *world) {
-				w.startDelayed("pv")
+				delayEnds := w.startDelayed("pv")
 				w.pass(58 * s)
 				w.add(fixture.Secret("default", "unrelated", nil)) // No cache has the latest version.
 				w.pass(s)
@@ -379,7 +380,7 @@ func TestCheckOfTheCachesEnds(t *testing.T) {
 				tc.trouble(w)
 				w.pass(100 * s)
 
-				w.wantCallWithin(time.Minute, tc.earliest, tc.latest)
+				w.wantCallWithin(delayEnds, tc.earliest, tc.latest)
 				if waits := w.eventsWith("Normal VolumeDelete", "caches are recent", tc.cause); (len(waits) > 0) != (tc.cause != "") {
 					w.Errorf("the events are %q, want a wait with the cause %q", w.events, tc.cause)
 				}
