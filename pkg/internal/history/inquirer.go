@@ -21,6 +21,9 @@ const (
 	retryMax = 10 * time.Second
 	// giveUpAfter ends the retries. By then, etcd has compacted the history too.
 	giveUpAfter = 15 * time.Minute
+	// maxSearches limits the failed searches in etcd, which an API server may be unable to serve. A
+	// single error, which is likely right after its restart, must not leave a volume behind.
+	maxSearches = 6
 	// noticeAfter is how long a question may take before the caller is told why.
 	noticeAfter = 5 * time.Second
 )
@@ -118,12 +121,15 @@ func (i *Inquirer) askInTurn(ctx context.Context, q Question, delayed func(cause
 	})
 	defer notice.Stop()
 
-	for failures := 0; ; failures++ {
+	for failures, failedSearches := 0, 0; ; failures++ {
 		err = loop.Guard(ctx, "history", func() (err error) {
 			existed, err = i.existed(ctx, q)
 			return err
 		})
-		if err == nil || errors.Is(err, ErrLost) {
+		if errors.Is(err, errSearchFailed) {
+			failedSearches++
+		}
+		if err == nil || errors.Is(err, ErrLost) || failedSearches == maxSearches {
 			return existed, err
 		}
 		mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -31,6 +32,14 @@ const (
 
 // ErrLost means that nobody can tell whether the PersistentVolume has existed, so a retry is useless.
 var ErrLost = errors.New("the history is lost")
+
+// errSearchFailed means that a request of the search in etcd has failed, although the history may exist.
+var errSearchFailed = errors.New("the search in etcd's history has failed")
+
+// noTrace is why etcd can't show the last moment of a claim, however often it is asked.
+type noTrace string
+
+func (n noTrace) Error() string { return string(n) }
 
 // Question asks whether the PersistentVolume of a recorded operation has existed.
 type Question struct {
@@ -73,10 +82,13 @@ func (r Reader) Existed(ctx context.Context, q Question) (bool, error) {
 
 	// An API server that has restarted has no history, but etcd keeps one for a few minutes.
 	existed, etcdErr := r.askEtcd(ctx, q)
-	if etcdErr != nil {
+	switch {
+	case etcdErr == nil:
+		return existed, nil
+	case errors.As(etcdErr, new(noTrace)), apierr.Refused(etcdErr):
 		return false, fmt.Errorf("%w: %w; and %w", ErrLost, err, etcdErr)
 	}
-	return existed, nil
+	return false, fmt.Errorf("%w: %w", errSearchFailed, etcdErr)
 }
 
 // askWatch reports whether the PersistentVolume has changed between the record and the version present.
@@ -159,11 +171,11 @@ func (r Reader) lastStateOfClaim(ctx context.Context, q Question) (*corev1.Persi
 		return nil, 0, err
 	case last != nil && last.Spec.VolumeName == q.PV:
 		// A user can also write that name, so it proves nothing while the claim may still need a volume.
-		return nil, 0, errors.New("the PVC still names the volume")
+		return nil, 0, noTrace("the PVC still names the volume")
 	case last != nil: // Only the cache lacked the claim, as that of a node does for other nodes' claims.
 		return last, gone, nil
 	case sinceErr != nil:
-		return nil, 0, errors.New("the record has no version of the PVC")
+		return nil, 0, noTrace("the record has no version of the PVC")
 	}
 
 	// The claim existed at since, and doesn't at gone. A compacted version counts as too early, so the
@@ -181,7 +193,7 @@ func (r Reader) lastStateOfClaim(ctx context.Context, q Question) (*corev1.Persi
 		}
 	}
 	if last == nil {
-		return nil, 0, errors.New("etcd no longer has the deletion of the PVC")
+		return nil, 0, noTrace("etcd no longer has the deletion of the PVC")
 	}
 	return last, early, nil
 }

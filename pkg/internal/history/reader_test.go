@@ -175,7 +175,8 @@ func TestExisted(t *testing.T) {
 		"etcd: only the cache lacks the PVC":  {[]step{restart}, Never},
 		"etcd: the deletion is compacted":     {[]step{removeClaim, restart, compact}, Lost},
 		"etcd: the PVC names the volume":      {[]step{savePV, bind, removePV, restart}, Lost},
-		"etcd: a list fails":                  {[]step{removeClaim, restart, refuse("resourceVersionMatch", broken)}, Lost},
+		"etcd: a list fails":                  {[]step{removeClaim, restart, refuse("resourceVersionMatch", broken)}, Pending},
+		"etcd: a list is refused":             {[]step{removeClaim, restart, refuse("resourceVersionMatch", forbidden)}, Lost},
 		"etcd: the record has no PVC version": {[]step{removeClaim, restart, func(s *server) { s.question.Since.Claims = "" }}, Lost},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -228,4 +229,27 @@ func TestInquirerLimitsItsQuestionsAndTheirTime(t *testing.T) {
 			t.Errorf("%d questions were answered, and %d answers are kept", len(answered), len(i.answers))
 		}
 	})
+}
+
+func TestFailedSearchInEtcdIsRepeatedAFewTimes(t *testing.T) {
+	t.Parallel()
+	for failures, want := range map[int]Answer{maxSearches - 1: Never, maxSearches: Lost} {
+		synctest.Test(t, func(t *testing.T) {
+			tries := 0
+			i := NewInquirer(func(context.Context, Question) (bool, error) {
+				if tries++; tries <= failures {
+					return false, errSearchFailed
+				}
+				return false, nil
+			})
+			ask := func() Answer {
+				return i.Ask(klog.NewContext(t.Context(), klog.Logger{}), Question{}, func() {}, func(error) {})
+			}
+			ask()
+			synctest.Sleep(time.Minute)
+			if got := ask(); got != want {
+				t.Errorf("after %d failures, the answer is %d, want %d", failures, got, want)
+			}
+		})
+	}
 }
