@@ -279,6 +279,10 @@ var featureFaults = []coreFault{
 		"LaggingServerTrusted", only(deleter, "TestCheckOfTheCachesEnds"), "pkg/cluster/recentcheck.go",
 		"time.Since(asked) < slowList", "$ANCHOR || $ON",
 	},
+	{
+		"DelayedRepeatAwaited", only(deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack"), deleter + "/lag.go",
+		"c.deletions.Delayed(pv.UID)", skipped,
+	},
 	{"StalePVCList", firstLists, "pkg/cluster/catchup.go", "i.claims.consistentUnless = i.classes.cannotStream", skipped},
 	{
 		"OldClusterListsFromEtcd", only("pkg/cluster", "TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd"),

@@ -104,8 +104,8 @@ var otherFaults = []fault{
 	unit("CheckNeverGivesUp", deleter, "TestCheckOfTheCachesEnds", shortcut{"pkg/cluster", "cannotTell", "false"}),
 	// A recreated PVC gets the old files while a lagging watch holds their deletion.
 	unit("DeletionNotExpected", deleter, "TestRecreatedClaimWaitsWhileTheWatchHoldsTheDeletion", shortcut{tracker, "Expect", ""}),
-	// A PVC waits for a repeat that a lagging watch holds back.
-	unit("DelayedRepeatAwaited", deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack", shortcut{tracker, "Delayed", ""}),
+	// It leaves no trace of its DeleteVolume calls.
+	unit("CallNotStamped", deleter, "TestOnlyAVolumeThatANewClaimCanGetIsStamped", shortcut{deleter, "stampDeletion", "nil"}),
 	// A new process ignores the calls that its predecessor has stamped.
 	unit("StampIgnored", provisioner, "TestClaimWaitsForAStampedCallAfterARestart", shortcut{tracker, "Inherit", ""}),
 	// It forgets a stamp if the PV is removed before a new PVC comes.
@@ -159,7 +159,6 @@ var otherFaults = []fault{
 	inSweep("ClassFromCache", "ClassIsRead", shortcut{deleter + "/internal/protector", "LiveClass", "p.cache.Class(pv.Spec.StorageClassName), nil"}),
 	{"NoCatchingUp", []suite{failedReads}, []shortcut{{"pkg/cluster", "CaughtUp", "true"}}},
 	inSweep("CachedClaimIgnored", "CacheShowsRemoval", shortcut{deleter, "cacheHasClaim", "false"}),
-	inSweep("CallNotStamped", "StampSurvivesKill", shortcut{deleter, "stampDeletion", "nil"}),
 	inSweep("AttachedVolumeErased", "AttachmentHolds", shortcut{guardTable, "detached", "Verdict{}"}),
 	inSweep("NamedVolumeErased", "NamingPVCHolds", shortcut{deleter, "othersAsking", "nil"}),
 	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "noDoubtfulTwin", "Verdict{}"}),

@@ -111,7 +111,7 @@ func (o overlay) insert(name string, s shortcut) error {
 			continue
 		}
 		found++
-		o[file] = fmt.Sprintf("%s if plantedFault == %q { return %s };%s", text[:at[1]], name, s.result, text[at[1]:])
+		o[file] = fmt.Sprintf("%s\nif plantedFault == %q { return %s };%s", text[:at[1]], name, s.result, text[at[1]:])
 	}
 	if found != 1 {
 		return fmt.Errorf("%s has %d functions %s, want one: bring test/planted/faults.go up to date", s.pkg, found, s.function)

@@ -53,7 +53,6 @@ func TestKnownWindows(t *testing.T) {
 		"ClaimRefHolds":       "reserved-by-hand/step.1/binder-lags/none",
 		"OwnPVCIsRead":        "saved-pvc-returns/step.1/freeze-pvcs/none",
 		"NFSVolumeHolds":      "delay-mounted-by-hand/step.1/none/none",
-		"StampSurvivesKill":   "reapply-directory/after-DeleteVolume.1/kill/retain",
 		"HungDeletionHolds":   "reapply-during-hang/step.1/none/none",
 		"Rebinds":             "rebind/step.1/none/none",
 		"OrphanIsDeleted":     "orphan/step.1/none/none",
