@@ -64,7 +64,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		input.Changed = recordedPlan.ClassChanged(class)
 	case input.Standing == provisioning.WaitingForNode:
 		return c.awaitNode(ctx, p, claim, class)
-	case class == nil && c.secretsChanged(p, recordedPlan) == "": // Otherwise, prepareRetry holds the call.
+	case c.lacksOnlyClass(p, class):
 		input.Err = missingClass(recordedPlan)
 	case state.Calls.LastInvalid && c.sharing.HasEarlierName(state.Plan):
 		// The driver has rejected the request as invalid, so the volume may get the name that the
@@ -91,6 +91,12 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: input.Err})
 	}
 	return c.step(ctx, p, input)
+}
+
+// lacksOnlyClass reports whether the class is missing, unless prepareRetry holds the call anyway for
+// the Secrets that the class has named. Its event also says how to end the operation.
+func (c *Controller) lacksOnlyClass(p *pass, class *storagev1.StorageClass) bool {
+	return class == nil && c.secretsChanged(p, p.operation().Plan) == ""
 }
 
 // missingClass returns the error that holds back the calls for a living claim. An administrator may have
