@@ -123,12 +123,12 @@ func TestClaimThatWaitsForAStampedVolume(t *testing.T) {
 		},
 		"the wait is long over": {
 			steps: steps{due, stamped(20 * time.Minute), retained, successorWaits(19 * time.Minute)}, args: next,
-			explains: noCause, neverSays: "WaitForDeletion|was asked", stuck: true,
+			explains: noCause, neverSays: "WaitForDeletion|asked to delete the volume at", stuck: true,
 		},
 
 		"the retained PV":       {steps: steps{due, justSent, retained}, args: pv, explains: "may be gone: " + wasSent + ".*may have to wait.*undelete pv/pv-data"},
 		"the retained PV later": {steps: steps{due, stamped(20 * time.Minute), retained}, args: pv, explains: "may be gone: " + wasSent, neverSays: "have to wait"},
 		"the bound PV":          {steps: steps{justSent}, args: pv, explains: "may have to wait: " + wasSent},
-		"an outdated stamp":     {steps: steps{due, stamped(2 * time.Hour), retained}, args: pv, neverSays: "was asked"},
+		"an outdated stamp":     {steps: steps{due, stamped(2 * time.Hour), retained}, args: pv, neverSays: "asked to delete the volume at"},
 	})
 }
