@@ -149,6 +149,11 @@ func ShouldDelete(pv *corev1.PersistentVolume) bool {
 	return !slices.ContainsFunc(deletionChecks, func(c DeletionCheck) bool { return !c.Passes(pv) })
 }
 
+// ShowsRelease reports whether the phase of pv shows that its claim is gone.
+func ShowsRelease(pv *corev1.PersistentVolume) bool {
+	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+}
+
 // DeletedWithoutVolume reports whether a PersistentVolume of the driver is being deleted without
 // waiting for its volume, because it lacks the finalizer or its reclaim policy is not Delete.
 func DeletedWithoutVolume(pv *corev1.PersistentVolume) bool {

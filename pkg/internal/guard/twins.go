@@ -38,11 +38,7 @@ func NewTwin(f Facts) *Twin {
 // HasGivenUp reports whether a PV is about to vanish, and will neither use nor delete its directory.
 func HasGivenUp(pv *corev1.PersistentVolume) bool {
 	hasDeletePolicy := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete
-	return hasDeletePolicy && isReleased(pv) && volume.DeletedWithoutVolume(pv)
-}
-
-func isReleased(pv *corev1.PersistentVolume) bool {
-	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+	return hasDeletePolicy && volume.ShowsRelease(pv) && volume.DeletedWithoutVolume(pv)
 }
 
 // Retains reports whether the reclaim policy of pv is Retain.
@@ -221,7 +217,7 @@ func (f *Facts) mayTakeOver(twin *Twin) bool {
 // isWantedStaticNFS reports whether the twin is a hand-written NFS PV whose files somebody may want.
 // Kubernetes can't delete such a PV, so a released one would block a deletion forever.
 func (t *Twin) isWantedStaticNFS() bool {
-	return t.Directory.Family == directory.StaticNFS && (t.retains() || !isReleased(t.PV))
+	return t.Directory.Family == directory.StaticNFS && (t.retains() || !volume.ShowsRelease(t.PV))
 }
 
 // noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. All of them block a

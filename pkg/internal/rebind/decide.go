@@ -281,6 +281,5 @@ func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, er
 
 // awaitsRelease reports whether pv still refers to a claim by UID, and is neither Released nor Failed.
 func awaitsRelease(pv *corev1.PersistentVolume) bool {
-	isReleasedOrFailed := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
-	return !isReleasedOrFailed && pv.Spec.ClaimRef.UID != ""
+	return !volume.ShowsRelease(pv) && pv.Spec.ClaimRef.UID != ""
 }

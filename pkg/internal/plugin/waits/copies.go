@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -30,11 +31,7 @@ func IsCopy(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bo
 
 // NeedsOriginal reports whether the wait of the PVC depends on ClaimFacts.Original.
 func NeedsOriginal(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
-	return IsCopy(claim, pv) && !isReleased(pv)
-}
-
-func isReleased(pv *corev1.PersistentVolume) bool {
-	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
+	return IsCopy(claim, pv) && !volume.ShowsRelease(pv)
 }
 
 // originalState says whether the original still keeps its volume.
@@ -74,7 +71,7 @@ func (f ClaimFacts) asCopy() copiedClaim {
 func (f ClaimFacts) stateOfOriginal() originalState {
 	ref := f.PV.Spec.ClaimRef
 	switch {
-	case isReleased(f.PV):
+	case volume.ShowsRelease(f.PV):
 		return originalGone
 	case ref.UID == "":
 		// Kubernetes never releases a volume that is reserved by name alone.

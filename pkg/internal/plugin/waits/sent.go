@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -17,9 +18,8 @@ import (
 // of the release is unknown, any stamp counts.
 func SentSinceRelease(pv *corev1.PersistentVolume) bool {
 	sentAt := deletions.SentAt(pv)
-	isReleased := pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
 	// Both times have whole seconds, and the call usually comes in the second of the release.
-	return isReleased && !sentAt.IsZero() && !sentAt.Before(timeOrZero(pv.Status.LastPhaseTransitionTime))
+	return volume.ShowsRelease(pv) && !sentAt.IsZero() && !sentAt.Before(timeOrZero(pv.Status.LastPhaseTransitionTime))
 }
 
 // DescribeSent says when pv was last stamped. The deleter can still drop the call after that.
