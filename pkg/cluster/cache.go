@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 )
 
@@ -180,7 +181,7 @@ func dropManagedFields(obj any) (any, error) {
 
 // watchFailed stores the error for LastError, and logs it without flooding the log.
 func (c *Cache) watchFailed(ctx context.Context, _ *cache.Reflector, err error) {
-	if errors.Is(err, io.EOF) || apierrors.IsResourceExpired(err) || apierrors.IsGone(err) {
+	if errors.Is(err, io.EOF) || apierr.Expired(err) {
 		return // These are normal ways for a watch to end.
 	}
 

@@ -7,9 +7,9 @@ import "k8s.io/apimachinery/pkg/types"
 // claims is empty unless that cache has the claim. Either is empty if it is unknown.
 func (i *Informers) Versions(claim types.UID) (pvs, claims string) {
 	// The version is read first, so that it can't be one from after the deletion of the claim.
-	claims = i.claims.GetIndexer().LastStoreSyncResourceVersion()
+	claims = i.claims.version()
 	if i.ClaimByUID(claim) == nil {
 		claims = ""
 	}
-	return i.pvs.GetIndexer().LastStoreSyncResourceVersion(), claims
+	return i.pvs.version(), claims
 }

@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 )
 
 const (
@@ -60,7 +62,7 @@ func (c *Cache) checkRecent(ctx context.Context, heldUp func(error)) error {
 		return errIncomparable
 	}
 	target, err := c.lastChangeUpTo(ctx, cached, present)
-	if isExpired(err) {
+	if apierr.Expired(err) {
 		heldUp(fmt.Errorf("the sidecar is listing %s again, because the API server no longer has the changes since its last list", c.name))
 		if err = c.awaitNewList(ctx, cached); err == nil {
 			target, err = c.lastChangeUpTo(ctx, c.version(), present)
@@ -71,8 +73,6 @@ func (c *Cache) checkRecent(ctx context.Context, heldUp func(error)) error {
 	}
 	return c.awaitVersion(ctx, target, heldUp)
 }
-
-func isExpired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
 
 // presentVersion returns the API server's resource version. All watches are served from the API server's
 // own watch cache, so if that seems to lag, presentVersion waits until it has reached this version.

@@ -43,6 +43,9 @@ func Denied(err error) bool {
 	return code == http.StatusUnauthorized || code == http.StatusForbidden
 }
 
+// Expired reports whether the API server no longer has the resource version of a list or watch (410).
+func Expired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
+
 // OverQuota reports whether a ResourceQuota forbids the request. Only the message of the 403 shows that.
 func OverQuota(err error) bool {
 	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), "exceeded quota")

@@ -76,7 +76,7 @@ func (r Reader) Existed(ctx context.Context, q Question) (bool, error) {
 	}
 
 	existed, err := r.askWatch(ctx, q, present)
-	if !apierrors.IsResourceExpired(err) && !apierrors.IsGone(err) && !apierrors.IsForbidden(err) {
+	if !apierr.Expired(err) && !apierrors.IsForbidden(err) {
 		return existed, err
 	}
 
