@@ -41,7 +41,6 @@ func NewCommand(o *options.Options) query.Command {
 func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	c.AdoptProcess()
 
-	// The client needs no rate limit, because the audit requests one page after the other.
 	c.Connection.Limits.QPS = -1
 	clients, err := query.ReadOnlyClients(ctx, c.Options)
 	if err != nil {

@@ -2,7 +2,6 @@ package explain
 
 import (
 	"context"
-	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -57,7 +56,7 @@ type command struct {
 // NewCommand returns the command explain of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
 	c := &command{
-		Base: query.NewBase(o, 30*time.Second, "explain",
+		Base: query.NewBase(o, query.DefaultWait, "explain",
 			"Show what a PVC, pod, workload or PersistentVolume is waiting for", explainHelp),
 	}
 

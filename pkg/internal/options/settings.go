@@ -161,17 +161,8 @@ func (o *Options) Tracer(ctx context.Context) (*trace.Tracer, error) {
 // sidecars, and none of them writes many Leases at once.
 func (o *Options) hasOperationsConnection() bool { return !o.Node.Enabled }
 
-// Clients returns the clients of the API server, each with its rate limit.
+// Clients returns the sidecar's clients of the API server, each with its rate limit.
 func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
-	config = rest.CopyConfig(config)
-	config.Timeout = cmp.Or(o.RequestTimeout, config.Timeout)
-	if len(o.AsGroups) > 0 {
-		if config.Impersonate.UserName == "" { // The user can also come from the kubeconfig.
-			return nil, errors.New("--as-group needs a user to impersonate: add --as")
-		}
-		config.Impersonate.Groups = o.AsGroups
-	}
-
 	c := cluster.ClientConfig{
 		Version:              o.Version,
 		Provisioning:         o.provisioningLimits(),

@@ -18,6 +18,10 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
+// DefaultWait is the usual default of --wait. It leaves time for a login in a browser, and for the lists
+// of a large cluster over a slow link.
+const DefaultWait = 5 * time.Minute
+
 // Command is a command that prints an answer and exits, such as explain or check.
 type Command interface {
 	// Shared returns the options that all such commands have.

@@ -1,10 +1,18 @@
 package query
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"k8s.io/client-go/tools/clientcmd"
+	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
 func TestCommandsOnlyRead(t *testing.T) {
@@ -39,4 +47,62 @@ func TestCapabilitiesWithoutANameInTheSpecification(t *testing.T) {
 	if got := CapabilityNames(id); err != nil || !id.Controller.Has(11) || !slices.Equal(got, want) {
 		t.Errorf("%q, %v", got, err)
 	}
+}
+
+// The server answers no request until all have arrived, and that must happen before a rate limit of one
+// request in a thousand seconds would let the second one pass.
+func TestClientsSendRequestsConcurrently(t *testing.T) {
+	t.Parallel()
+	const requestsPerClient = 50
+	for name, http2 := range map[string]bool{"HTTP 2": true, "HTTP 1.1, as behind a proxy": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var arrived atomic.Int32
+			allArrived := make(chan struct{})
+			server := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if arrived.Add(1) == 2*requestsPerClient {
+					close(allArrived)
+				}
+				select {
+				case <-allArrived:
+				case <-r.Context().Done():
+				}
+			}))
+			server.EnableHTTP2 = http2
+			server.StartTLS()
+			defer server.Close()
+
+			o := withFlags(t, "--kubeconfig="+kubeconfigOf(t, server), "--kube-api-qps=0.001", "--kube-api-burst=1")
+			clients, err := Clients(t.Context(), o.Options)
+			if err != nil {
+				t.Fatal(err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			requests, ctx := errgroup.WithContext(ctx)
+			for range requestsPerClient {
+				requests.Go(func() error { return clients.Core.CoreV1().RESTClient().Post().Do(ctx).Error() })
+				requests.Go(func() error { return clients.Caches.CoreV1().RESTClient().Verb(http.MethodPatch).Do(ctx).Error() })
+			}
+			if err := requests.Wait(); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// kubeconfigOf writes a kubeconfig whose current context has the server, and a token.
+func kubeconfigOf(t *testing.T, server *httptest.Server) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "kubeconfig")
+	err := clientcmd.WriteToFile(clientcmdapi.Config{
+		Clusters:       map[string]*clientcmdapi.Cluster{"c": {Server: server.URL, InsecureSkipTLSVerify: true}},
+		AuthInfos:      map[string]*clientcmdapi.AuthInfo{"u": {Token: "stored"}, "other": {Token: "other"}},
+		Contexts:       map[string]*clientcmdapi.Context{"c": {Cluster: "c", AuthInfo: "u"}},
+		CurrentContext: "c",
+	}, path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

@@ -33,21 +33,17 @@ const (
 
 // connect returns a connection to the cluster that the options name.
 func connect(ctx context.Context, o *options.Options, mode access) (*connection, error) {
-	config, err := cluster.RESTConfig(ctx, o.Address())
-	if err != nil {
-		return nil, err
+	newClients := query.ReadOnlyClients
+	if mode == readWrite {
+		newClients = query.Clients
 	}
-	if mode == readOnly {
-		config.Wrap(query.ReadOnly)
-	}
-	clients, err := o.Clients(config)
+	clients, err := newClients(ctx, o)
 	if err != nil {
 		return nil, err
 	}
 
-	// This client has no rate limit. A limit could make a write miss its deadline.
 	client := clients.Caches
-	return &connection{Interface: client, clock: serverclock.Of(client).Now, workers: 16}, nil
+	return &connection{Interface: client, clock: serverclock.Of(client).Now, workers: 32}, nil
 }
 
 // now returns the API server's time, cut to whole seconds like all timestamps of Kubernetes.

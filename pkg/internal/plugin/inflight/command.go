@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -43,7 +41,7 @@ type command struct {
 // NewCommand returns the operations command.
 func NewCommand(opts *options.Options) query.Command {
 	c := &command{
-		Base: query.NewBase(opts, 30*time.Second, "operations",
+		Base: query.NewBase(opts, query.DefaultWait, "operations",
 			"List the operations in flight, or end one manually", operationsHelp),
 	}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
@@ -73,15 +71,8 @@ func (c *command) ValidateArgs(findings *options.Findings) {
 
 // Answer implements query.Command. It lists the operations, or ends the named ones.
 func (c *command) Answer(ctx context.Context) (query.Answer, error) {
-	// In a sidecar's container, AdoptProcess replaces c.Options with the options of that sidecar.
-	// The clients must still have the rate limits of the command.
-	commandOptions := c.Options
 	c.AdoptProcess()
-	config, err := cluster.RESTConfig(ctx, c.Address())
-	if err != nil {
-		return nil, err
-	}
-	clients, err := commandOptions.Clients(config)
+	clients, err := query.Clients(ctx, c.Options)
 	if err != nil {
 		return nil, err
 	}

@@ -2,34 +2,58 @@ package query
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path"
 	"slices"
 
+	"k8s.io/client-go/transport"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
-// This file has an HTTP transport that cannot change the cluster, for commands that only read.
+// This file builds the API clients of a command. Those of a command that only reads cannot change the
+// cluster.
 
 // reviewResources answer questions about a user or a permission. They are requested with POST, but
 // store nothing.
 var reviewResources = []string{"selfsubjectreviews", "selfsubjectaccessreviews", "subjectaccessreviews"}
 
+// Clients returns clients that can change the cluster.
+func Clients(ctx context.Context, o *options.Options) (*cluster.Clients, error) {
+	return newClients(ctx, o, nil)
+}
+
 // ReadOnlyClients returns clients that cannot change the cluster.
 func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients, error) {
+	return newClients(ctx, o, func(next http.RoundTripper) http.RoundTripper { return readOnly{next: next} })
+}
+
+// newClients returns the clients of a command. wrap may be nil.
+func newClients(ctx context.Context, o *options.Options, wrap transport.WrapperFunc) (*cluster.Clients, error) {
 	config, err := cluster.RESTConfig(ctx, o.Address())
 	if err != nil {
 		return nil, err
 	}
-	config.Wrap(ReadOnly)
-	return o.Clients(config)
-}
+	config.Wrap(wrap)
+	config.Timeout = o.RequestTimeout
+	if len(o.AsGroups) > 0 {
+		if config.Impersonate.UserName == "" { // The user can also come from the kubeconfig.
+			return nil, errors.New("--as-group needs a user to impersonate: add --as")
+		}
+		config.Impersonate.Groups = o.AsGroups
+	}
 
-// ReadOnly returns a transport that cannot change the cluster.
-func ReadOnly(next http.RoundTripper) http.RoundTripper {
-	return readOnly{next: next}
+	return cluster.NewClients(config, cluster.ClientConfig{
+		Version: o.Version,
+		// --kube-api-qps and --node-deployment describe the sidecar. A command sends a limited number of
+		// requests, and a rate limit would only make its user wait, or a rescue miss its deadline.
+		Provisioning:     cluster.Limits{QPS: -1},
+		Pings:            o.Environment.Pings,
+		NoStreamingLists: o.Environment.NoStreamingLists,
+	})
 }
 
 // readOnly is a transport that refuses all requests except for reads, dry runs and reviews.
