@@ -65,7 +65,7 @@ func (x *Explainer) operationsOfClaim(
 func (x *Explainer) claimWaitsFor(record operations.Record, claim *corev1.PersistentVolumeClaim) bool {
 	seen := x.Surroundings
 	isInOtherNamespace := seen != nil && seen.LeaseNamespace != "" && seen.LeaseNamespace != record.Lease.Namespace
-	if isInOtherNamespace && !record.Held(x.clock.Now()) {
+	if isInOtherNamespace && !record.Held() {
 		return false
 	}
 	if record.Forgotten {

@@ -60,7 +60,7 @@ func (inv *invocation) findSidecar(ctx context.Context, driverName string) found
 		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
 
-	leadership := search.Leadership(ctx, seen.Records, inv.clock.Now())
+	leadership := search.Leadership(search.LeaderLeases(ctx), seen.Records)
 
 	// The options may already be those of the sidecar in this container or, with a socket or
 	// --capabilities, those that the caller gives.
@@ -179,7 +179,7 @@ func (inv *invocation) findLeader(
 	seen.Records = slices.DeleteFunc(seen.Records, func(record operations.Record) bool {
 		return inv.inventory.Ignores(record.Lease)
 	})
-	return nil, search.Leadership(ctx, seen.Records, inv.clock.Now()), nil
+	return nil, search.Leadership(search.LeaderLeases(ctx), seen.Records), nil
 }
 
 // observeLeaderWorkload adds what the workload of the leader's pod tells about the sidecar.

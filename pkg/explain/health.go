@@ -42,7 +42,7 @@ func (x *Explainer) sidecarHealth(node string, record *operations.Record) locate
 
 	isOtherNode := record.Operation.Node != x.Reader.Node
 	switch {
-	case record.Held(x.clock.Now()):
+	case record.Held():
 		// Only a running sidecar renews the Lease.
 		health.State = locate.Active
 		health.Cause = ""
@@ -82,7 +82,7 @@ func (x *Explainer) observeSidecar(expl *Explanation, health locate.Health, reco
 		expl.setCauseIfEmpty(health.Cause)
 	case surroundings.Pod != "":
 		expl.addNotef("The sidecar runs in pod %s.", surroundings.Pod)
-	case record != nil && record.Held(x.clock.Now()):
+	case record != nil && record.Held():
 		expl.addNotef("The sidecar that holds the operation is %s.", *record.Lease.Spec.HolderIdentity)
 	}
 

@@ -31,6 +31,9 @@ type Record struct {
 	Forgotten bool
 	// RequestOmitted reports that Operation.Request is nil because of Reader.MaxRequestBytes.
 	RequestOmitted bool
+	// AsOf is when the Lease was requested, by the API server's clock. Whoever reads the record sets
+	// it for Held.
+	AsOf time.Time
 }
 
 // Since returns when the operation was recorded or taken over, or zero if that is unknown.
@@ -53,11 +56,12 @@ func (r Record) EndsAt() time.Time {
 // Finished reports whether the record is marked as finished, in which case it is never replayed.
 func (r Record) Finished() bool { return !r.EndsAt().IsZero() }
 
-// Held reports whether a process holds the Lease and still renews it.
-func (r Record) Held(now time.Time) bool {
+// Held reports whether a process held and renewed the Lease at the time AsOf. At any later time, the
+// renewals since the read would seem to be missing.
+func (r Record) Held() bool {
 	renewed := r.Lease.Spec.RenewTime
 	return holderOf(r.Lease) != "" && renewed != nil &&
-		now.Sub(renewed.Time) <= r.RenewedWithin()+renewalGrace+clockMargin
+		r.AsOf.Sub(renewed.Time) <= r.RenewedWithin()+renewalGrace+clockMargin
 }
 
 // RenewedWithin returns the longest time until the holder writes the Lease again. That is 30 seconds,

@@ -53,7 +53,7 @@ func TestManyRecordsAreRenewedInTurn(t *testing.T) {
 			}
 			for _, number := range []int{0, manyRecords / 2, manyRecords - 1} {
 				record := Record{Lease: a.lease(p.cfg.names().leaseName(number))}
-				if age := time.Since(record.Lease.Spec.RenewTime.Time); age > record.RenewedWithin() || !record.Held(time.Now()) {
+				if age := time.Since(record.Lease.Spec.RenewTime.Time); age > record.RenewedWithin() || !heldAt(record, time.Now()) {
 					t.Fatalf("record %d is %s old, and promises a renewal within %s", number, age, record.RenewedWithin())
 				}
 			}
@@ -87,7 +87,7 @@ func TestHeldReadsTheDeclaredDuration(t *testing.T) {
 		p.stop()
 		record := Record{Lease: a.lease(slot0)}
 		expiry := record.Lease.Spec.RenewTime.Add(110*time.Second + clockMargin)
-		if !record.Held(expiry) || record.Held(expiry.Add(time.Second)) {
+		if !heldAt(record, expiry) || heldAt(record, expiry.Add(time.Second)) {
 			t.Errorf("a Lease of %d seconds isn't held until %s", *record.Lease.Spec.LeaseDurationSeconds, expiry)
 		}
 	})
@@ -177,4 +177,9 @@ func TestRenewalsWithoutLeaderElection(t *testing.T) {
 			t.Errorf("%+v, want Lost", got)
 		}
 	})
+}
+
+func heldAt(record Record, asOf time.Time) bool {
+	record.AsOf = asOf
+	return record.Held()
 }

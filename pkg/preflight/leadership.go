@@ -49,7 +49,7 @@ func (s Settings) runsOnEveryNode() bool {
 func (s Settings) leadership(facts Facts) locate.Leadership {
 	if s.Driver == "" {
 		// Without the driver's name, only a Lease that the workload's pods hold can be known.
-		return s.deployed.Leadership(facts.now)
+		return s.deployed.Leadership()
 	}
 
 	lease := facts.Lease

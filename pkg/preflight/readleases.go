@@ -6,6 +6,7 @@ package preflight
 import (
 	"context"
 	"slices"
+	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -75,26 +76,28 @@ func readClusterLeaders(ctx context.Context, survey locate.Survey, settings Sett
 		return clusterLeaders{}
 	}
 
+	requested := time.Now()
 	list := survey.Client.CoordinationV1().Leases(metav1.NamespaceAll).List
 	leases, err := locate.All[coordinationv1.Lease](ctx, locate.Named("leases", election.LeaseName(driver)), list)
-	now := serverclock.Of(survey.Client).Now()
-	inventory := &locate.Inventory{Leases: leases}
+	asOf := serverclock.Of(survey.Client).At(requested)
+	inventory := &locate.Inventory{Leases: leases, LeasesAsOf: asOf}
 
 	// The survey tells whether a leader in another namespace is an impostor, and otherwise names its
 	// workload. It lists all pods, which may take more memory than a sidecar's container has, so it is
 	// skipped there.
-	_, hasSeveralLeaders := inventory.Rivalry(driver, now)
-	leader := inventory.Leadership(driver, nil, now)
+	_, hasSeveralLeaders := inventory.Rivalry(driver)
+	leader := inventory.Leadership(driver, nil)
 	leadsElsewhere := leader.Holder != "" && leader.Namespace != settings.Namespace
 	if (hasSeveralLeaders || leadsElsewhere) && !settings.inSidecarContainer {
 		inventory = survey.Read(ctx)
 		inventory.Leases = slices.DeleteFunc(leases, inventory.Ignores)
+		inventory.LeasesAsOf = asOf
 		inventory.Assign(driver)
 	}
 
-	conflict, _ := inventory.Rivalry(driver, now)
+	conflict, _ := inventory.Rivalry(driver)
 	return clusterLeaders{
-		leader:   inventory.Leadership(driver, nil, now),
+		leader:   inventory.Leadership(driver, nil),
 		conflict: conflict,
 		err:      err,
 	}

@@ -55,11 +55,17 @@ func (c *Clock) Observe(response *http.Response) {
 // Now returns the API server's time, which can be up to a second behind because the header has
 // whole seconds. A nil Clock returns the local time.
 func (c *Clock) Now() time.Time {
+	return c.At(time.Now())
+}
+
+// At converts local, a result of time.Now, to the API server's time. To date a request, call it
+// after the response, which may be the first one to set the clock.
+func (c *Clock) At(local time.Time) time.Time {
 	if c == nil || c.latest.Load() == nil {
-		return time.Now()
+		return local
 	}
 	latest := c.latest.Load()
-	return latest.date.Add(time.Since(latest.received))
+	return latest.date.Add(local.Sub(latest.received))
 }
 
 // Skew returns how far now, a result of time.Now, is ahead of the API server's clock. It is never

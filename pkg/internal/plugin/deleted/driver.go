@@ -52,7 +52,7 @@ func (d *driver) noDelayReason() string {
 // findSidecar fills in what the snapshot shows about the driver's sidecar.
 func (s *snapshot) findSidecar(d *driver) {
 	sidecars := s.inventory.SidecarsOf(d.name)
-	leadership := s.inventory.Leadership(d.name, d.records, s.now)
+	leadership := s.inventory.Leadership(d.name, d.records)
 	d.runsExternalProvisioner = leadership.RunsOriginal(sidecars...)
 	d.runsCSIProvisioner = leadership.RunsOurs(sidecars...)
 	d.hasRival = !d.runsCSIProvisioner && leadership.MayRunOurs(sidecars...)

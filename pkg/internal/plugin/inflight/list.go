@@ -98,7 +98,7 @@ func newOperationReport(record operations.Record, hasPV bool, now time.Time) ope
 		entry.State = stateForgotten
 	case hasPV || record.Finished():
 		entry.State = stateFinished
-	case record.Held(now):
+	case record.Held():
 		entry.State = stateInFlight
 	default:
 		entry.State = stateLeft

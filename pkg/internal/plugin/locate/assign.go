@@ -63,7 +63,7 @@ func (inv *Inventory) guessByLeaseNamespace(drivers sets.Set[string]) {
 	for namespace, sidecars := range byNamespace {
 		isInNamespace := func(lease *coordinationv1.Lease) bool { return lease.Namespace == namespace }
 		hasLeaseHere := func(driver string) bool {
-			return slices.ContainsFunc(currentLeases(inv.leaderLeases(driver), inv.readAt), isInNamespace)
+			return slices.ContainsFunc(currentLeases(inv.leaderLeases(driver), inv.LeasesAsOf), isInNamespace)
 		}
 		proposeCandidates(sidecars, drivers, hasLeaseHere)
 		inv.acceptUncontestedCandidates(sidecars, "no other sidecar can hold its leader lease")
@@ -75,7 +75,7 @@ func (inv *Inventory) guessAmongLeaderless(drivers sets.Set[string]) {
 	needsSidecar := func(driver string) bool {
 		// A driver with a live leader has its sidecar even if no workload shows that sidecar, as in a
 		// managed control plane.
-		hasLeader := len(leasesHeldAt(inv.leaderLeases(driver), inv.readAt)) > 0
+		hasLeader := len(leasesHeldAt(inv.leaderLeases(driver), inv.LeasesAsOf)) > 0
 		return inv.mayBeInstalled(driver) && !hasLeader
 	}
 	proposeCandidates(inv.Sidecars, drivers, needsSidecar)
@@ -195,6 +195,7 @@ func (inv *Inventory) Identify(sidecar *Deployed) {
 	sidecar.Evidence = listed.Evidence
 	sidecar.Candidates = listed.Candidates
 	sidecar.Lease = listed.Lease
+	sidecar.leaseAsOf = listed.leaseAsOf
 	if !sidecar.needsGuess() {
 		return
 	}

@@ -36,6 +36,8 @@ type Deployed struct {
 	// Lease is set if the sidecar's pods hold or held a leader Lease that belongs to none of the known
 	// drivers, and nothing reveals the name of their driver.
 	Lease *coordinationv1.Lease
+	// leaseAsOf is when Lease was requested.
+	leaseAsOf time.Time
 
 	// Options are the sidecar's options, or nil if none can be read.
 	Options *options.Sidecar

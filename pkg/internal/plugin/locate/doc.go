@@ -34,6 +34,7 @@
 //
 //   - driver.go names the driver of a PersistentVolume, a claim or a provisioner.
 //   - classes.go reads the StorageClasses and finds the default one.
+//   - registrations.go sums up on which nodes, and with which topology keys, each driver is registered.
 //   - program.go tells whether a sidecar is this program or external-provisioner.
 //   - delay.go finds the delete delay that is in force.
 //   - records.go tells whether the volume of a recorded operation has a PersistentVolume.
@@ -41,5 +42,5 @@
 // # Helpers
 //
 //   - leases.go interprets the holder and the renewal time of Leases.
-//   - list.go lists objects page by page.
+//   - list.go lists objects page by page, and sends independent reads together.
 package locate

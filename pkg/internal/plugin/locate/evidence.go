@@ -38,6 +38,7 @@ func (inv *Inventory) assignByEvidence(sidecar *Deployed, drivers sets.Set[strin
 	sidecar.Driver, sidecar.Evidence = chooseDriver(fromLeases, sidecar.Names(drivers))
 	if sidecar.Driver == "" {
 		sidecar.Lease = fromLeases.unmatchedLease
+		sidecar.leaseAsOf = inv.LeasesAsOf
 	}
 }
 

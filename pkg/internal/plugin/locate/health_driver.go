@@ -153,15 +153,15 @@ func wordsOfName(name string) sets.Set[string] {
 // Rivalry reports whether the driver has live leader Leases in several namespaces, and describes
 // that fault. Health leaves it out: each of these sidecars works, so the fault is not the reason why
 // a claim or a volume waits.
-func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
-	live := leasesHeldAt(currentLeases(inv.leaderLeases(driver), now), now)
+func (inv *Inventory) Rivalry(driver string) (Health, bool) {
+	live := leasesHeldAt(currentLeases(inv.leaderLeases(driver), inv.LeasesAsOf), inv.LeasesAsOf)
 	if len(live) < 2 {
 		return Health{}, false
 	}
 
 	var leaders []string
 	for _, lease := range live {
-		holder := inv.describeHolder(driver, lease, now)
+		holder := inv.describeHolder(driver, lease)
 		leaders = append(leaders, fmt.Sprintf("%s holds the leader lease in namespace %s", holder, lease.Namespace))
 	}
 	health := down(ReasonTwoLeaders, "%d sidecars create and delete the driver's volumes, "+
@@ -172,8 +172,8 @@ func (inv *Inventory) Rivalry(driver string, now time.Time) (Health, bool) {
 
 // describeHolder names the workload that holds a leader Lease of the driver. If that workload is
 // unknown, it uses the Lease's holderIdentity.
-func (inv *Inventory) describeHolder(driver string, lease *coordinationv1.Lease, now time.Time) string {
-	leadership := LeadershipOf(driver, lease, nil, nil, now)
+func (inv *Inventory) describeHolder(driver string, lease *coordinationv1.Lease) string {
+	leadership := LeadershipOf(driver, lease, nil, nil, inv.LeasesAsOf)
 
 	name := holderOf(lease)
 	for _, sidecar := range inv.SidecarsOf(driver) {

@@ -112,13 +112,13 @@ func TestHealth(t *testing.T) {
 		"no CSI driver":                    {driver: "example.com/nfs", change: func(*Inventory, *Deployed) {}, want: "unknown"},
 	} {
 		d := running("a")
-		inv := &Inventory{Sidecars: []*Deployed{d}, Registered: sets.New("d"), Classes: Classes{"c": fixture.Class("c").Provisioner("d").Obj()}}
+		inv := &Inventory{LeasesAsOf: now, Sidecars: []*Deployed{d}, Registered: sets.New("d"), Classes: Classes{"c": fixture.Class("c").Provisioner("d").Obj()}}
 		tc.change(inv, d)
 		if tc.driver == "" {
 			tc.driver = "d"
 		}
 		inv.Assign(tc.driver)
-		h := inv.Health(tc.driver, inv.Leadership(tc.driver, nil, now), tc.node, now)
+		h := inv.Health(tc.driver, inv.Leadership(tc.driver, nil), tc.node, now)
 		if got := string(h.State) + " " + h.Reason + " " + h.Cause; !strings.HasPrefix(got, tc.want) || strings.Contains(got, "delete") {
 			t.Errorf("%s: %q, want %q", name, got, tc.want)
 		}
@@ -229,7 +229,7 @@ func TestHealthOfAKilledSidecar(t *testing.T) {
 			status.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff"}}
 		}
 
-		h := d.Health(Leadership{Err: errNoLeases}, "", now)
+		h := d.Health(Leadership{Err: errNoLeases, asOf: now}, "", now)
 		if got := string(h.State) + " " + h.Reason + " " + h.Cause; got != tc.want {
 			t.Errorf("%s:\n got %q\nwant %q", name, got, tc.want)
 		}
@@ -253,12 +253,12 @@ func TestRivalry(t *testing.T) {
 	} {
 		old := running("b")
 		old.Pod.Namespace, old.Options = "old", nil
-		inv := &Inventory{Sidecars: []*Deployed{running("a"), old}, Registered: sets.New("d"), Leases: []*coordinationv1.Lease{
+		inv := &Inventory{LeasesAsOf: now, Sidecars: []*Deployed{running("a"), old}, Registered: sets.New("d"), Leases: []*coordinationv1.Lease{
 			lease("ns", "a-5d8f7c6b9d-x2x7q_0123456789abcdef", tc.ours), lease("old", tc.holder, tc.theirs),
 		}}
 		inv.Assign()
-		h, found := inv.Rivalry("d", now)
-		if l := inv.Leadership("d", nil, now); found != (tc.want != "") || !strings.Contains(h.Cause, tc.want) || l.Err != nil || l.RunsOriginal() != found {
+		h, found := inv.Rivalry("d")
+		if l := inv.Leadership("d", nil); found != (tc.want != "") || !strings.Contains(h.Cause, tc.want) || l.Err != nil || l.RunsOriginal() != found {
 			t.Errorf("%s: %+v with leader %+v, want %q", name, h, l, tc.want)
 		}
 	}
@@ -270,7 +270,7 @@ func TestDriverWithAnUnseenLeaderGetsNoWorkload(t *testing.T) {
 	d := running("a")
 	inv := &Inventory{
 		Sidecars: []*Deployed{d}, Registered: sets.New("d"), Classes: Classes{"c": fixture.Class("c").Provisioner("d").Obj()},
-		Leases: []*coordinationv1.Lease{lease("kube-system", "1796005571155-9201-d", 0)}, readAt: now,
+		Leases: []*coordinationv1.Lease{lease("kube-system", "1796005571155-9201-d", 0)}, LeasesAsOf: now,
 	}
 	if inv.Assign(); d.Driver != "" || len(d.Candidates) > 0 {
 		t.Errorf("driver %q because %q, candidates %q, want none", d.Driver, d.Evidence, d.Candidates)
@@ -314,7 +314,7 @@ func TestIdentify(t *testing.T) {
 	} {
 		d := running("a")
 		d.Pod.Spec.Containers[1].Args, d.Pods[0].Spec.HostNetwork = []string{tc.arg}, tc.arg == "host"
-		inv := &Inventory{Registered: sets.New(tc.drivers...), Classes: Classes{}, Leases: tc.leases, readAt: now}
+		inv := &Inventory{Registered: sets.New(tc.drivers...), Classes: Classes{}, Leases: tc.leases, LeasesAsOf: now}
 		for _, driver := range tc.drivers {
 			inv.Classes[driver] = fixture.Class(driver).Provisioner(driver).Obj()
 		}

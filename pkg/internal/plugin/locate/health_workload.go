@@ -145,7 +145,7 @@ func (d *Deployed) notLeadingHealth(pod *corev1.Pod, leadership Leadership, now 
 
 	// A new pod needs some time to acquire the Lease. That is no excuse for a pod that has held the
 	// Lease and has let it expire.
-	hasJustStarted := now.Sub(workload.Started(pod, d.Container.Name)) < timeToLead
+	hasJustStarted := leadership.asOf.Sub(workload.Started(pod, d.Container.Name)) < timeToLead
 	hasLetLeaseExpire := leadership.lease != nil && workload.Holds(pod, holderOf(leadership.lease))
 	if hasJustStarted && !hasLetLeaseExpire {
 		health := unproven("pod %s has just started, and does not hold the leader lease yet", pod.Name)

@@ -174,7 +174,7 @@ func (inv *Inventory) servedDrivers(denied, believed []*Deployed) sets.Set[strin
 // isServedDespite reports whether the driver has a sidecar or a leader, apart from the denied sidecars,
 // which are not in the inventory.
 func (inv *Inventory) isServedDespite(driver string, denied []*Deployed) bool {
-	for _, lease := range leasesHeldAt(inv.leaderLeases(driver), inv.readAt) {
+	for _, lease := range leasesHeldAt(inv.leaderLeases(driver), inv.LeasesAsOf) {
 		if isHeldByAny(lease, inv.Sidecars) || !mayBeHeldByAny(lease, denied) {
 			// A leader without a visible pod may run in a managed control plane, or outside the cluster.
 			return true

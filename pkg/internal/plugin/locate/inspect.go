@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"golang.org/x/sync/errgroup"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -118,11 +119,12 @@ func (s Survey) readRightsAndLog(ctx context.Context, deployed *Deployed) {
 	if deployed.Options == nil || deployed.Options.OwnKubeconfig {
 		return
 	}
-	deployed.Rights = s.reviewPermissions(ctx, deployed)
-
-	// If the log cannot be read, it stays unconfirmed which program the sidecar runs. The command
-	// "check --serving" reports the error.
-	_ = deployed.ReadLog(ctx, s.Client)
+	Together(
+		func() { deployed.Rights = s.reviewPermissions(ctx, deployed) },
+		// If the log cannot be read, it stays unconfirmed which program the sidecar runs. The command
+		// "check --serving" reports the error.
+		func() { _ = deployed.ReadLog(ctx, s.Client) },
+	)
 }
 
 // reviewPermissions asks the API server about the permissions that are missing most often; the
@@ -141,13 +143,21 @@ func (s Survey) reviewPermissions(ctx context.Context, deployed *Deployed) *Righ
 	}
 
 	account := workload.AccountOf(deployed.Pod)
+	allowed := make([]bool, len(permissions))
+	var reviewing errgroup.Group
+	for i, permission := range permissions {
+		reviewing.Go(func() (err error) {
+			allowed[i], err = account.May(ctx, s.Client, permission)
+			return err
+		})
+	}
+	if reviewing.Wait() != nil {
+		return nil
+	}
+
 	rights := &Rights{Account: account.String()}
-	for _, permission := range permissions {
-		allowed, err := account.May(ctx, s.Client, permission)
-		if err != nil {
-			return nil
-		}
-		if allowed {
+	for i, permission := range permissions {
+		if allowed[i] {
 			continue
 		}
 

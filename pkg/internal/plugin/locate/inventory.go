@@ -1,6 +1,7 @@
 package locate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -35,16 +36,19 @@ type Inventory struct {
 	// Leases are all Leases except for the heartbeats of nodes, and those for which Ignores is true.
 	Leases    []*coordinationv1.Lease
 	LeasesErr error
+	// LeasesAsOf is when the Leases were requested, by the API server's clock. They are judged as of
+	// that moment, because the other lists can take longer than a Lease lasts.
+	LeasesAsOf time.Time
 
 	Classes    Classes
 	ClassesErr error
 
 	// Registered are the drivers that CSIDriver and CSINode objects name.
-	Registered    sets.Set[string]
+	Registered sets.Set[string]
+	// OnNodes is what the CSINode objects say about each driver.
+	OnNodes       map[string]Registration
 	RegisteredErr error
 
-	// readAt is when the lists were read, by the API server's clock.
-	readAt time.Time
 	// nonCSIProvisioners have PersistentVolumes that are not CSI volumes. NoteVolume adds them.
 	nonCSIProvisioners sets.Set[string]
 	// screening is zero unless a sidecar is denied the creation of PersistentVolumes.
@@ -68,7 +72,7 @@ type Survey struct {
 	// OnPod, if set, is called with each pod of the cluster, so that the caller need not list the
 	// pods again.
 	OnPod func(*corev1.Pod)
-	// OnWorkload, if set, is called likewise with each Deployment, StatefulSet and DaemonSet.
+	// OnWorkload, if set, is called likewise with each Deployment, StatefulSet and DaemonSet, one at a time.
 	OnWorkload func(metav1.Object)
 	// SkipRights skips the slow requests: the log of each sidecar, and the review of all its
 	// permissions but the one to create PersistentVolumes.
@@ -76,20 +80,26 @@ type Survey struct {
 }
 
 // Read returns the inventory. The sidecars have no drivers until the caller has called Assign.
-func (s Survey) Read(ctx context.Context) *Inventory {
+//
+// The functions in alongside are the caller's own downloads. Read runs them together with its lists,
+// and inspects the sidecars only afterward, because on a slow link a download would use up the
+// timeouts of the access reviews and the logs.
+func (s Survey) Read(ctx context.Context, alongside ...func()) *Inventory {
 	inv := &Inventory{}
 	var pods []*corev1.Pod
 	var sidecars []*Deployed
 
-	var listing sync.WaitGroup
-	listing.Go(func() { pods, inv.PodsErr = s.listSidecarPods(ctx) })
-	listing.Go(func() { sidecars, inv.WorkloadsErr = s.listWorkloadSidecars(ctx) })
-	listing.Go(func() { inv.Classes, inv.ClassesErr = ReadClasses(ctx, s.Client) })
-	listing.Go(func() { inv.Registered, inv.RegisteredErr = s.listRegisteredDrivers(ctx) })
-	listing.Go(func() { inv.Leases, inv.LeasesErr = s.listLeases(ctx) })
-	listing.Wait()
+	requested := time.Now()
+	Together(
+		func() { inv.Leases, inv.LeasesErr = s.listLeases(ctx) },
+		func() { pods, inv.PodsErr = s.listSidecarPods(ctx) },
+		func() { sidecars, inv.WorkloadsErr = s.listWorkloadSidecars(ctx) },
+		func() { inv.Classes, inv.ClassesErr = ReadClasses(ctx, s.Client) },
+		func() { s.readRegisteredDrivers(ctx, inv) },
+		func() { Together(alongside...) },
+	)
 
-	inv.readAt = serverclock.Of(s.Client).Now()
+	inv.LeasesAsOf = serverclock.Of(s.Client).At(requested)
 	inv.Sidecars = attachPods(sidecars, pods)
 	slices.SortStableFunc(inv.Sidecars, func(a, b *Deployed) int {
 		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)
@@ -104,7 +114,7 @@ func (s Survey) Read(ctx context.Context) *Inventory {
 
 // Records returns the records of operations that are among the Leases.
 func (inv *Inventory) Records() []operations.Record {
-	return recordReader.RecordsOf(inv.Leases)
+	return dated(recordReader.RecordsOf(inv.Leases), inv.LeasesAsOf)
 }
 
 // listSidecarPods returns the pods that have a sidecar.
@@ -125,7 +135,10 @@ func (s Survey) listSidecarPods(ctx context.Context) ([]*corev1.Pod, error) {
 // listWorkloadSidecars returns the sidecars of all Deployments, StatefulSets and DaemonSets.
 func (s Survey) listWorkloadSidecars(ctx context.Context) ([]*Deployed, error) {
 	var sidecars []*Deployed
+	var mu sync.Mutex
 	add := func(object metav1.Object) {
+		mu.Lock()
+		defer mu.Unlock()
 		if s.OnWorkload != nil {
 			s.OnWorkload(object)
 		}
@@ -133,30 +146,38 @@ func (s Survey) listWorkloadSidecars(ctx context.Context) ([]*Deployed, error) {
 	}
 
 	apps := s.Client.AppsV1()
-	err := errors.Join(
-		EachIn(ctx, s.queryFor("deployments"), apps.Deployments, func(o *appsv1.Deployment) { add(o) }),
-		EachIn(ctx, s.queryFor("statefulsets"), apps.StatefulSets, func(o *appsv1.StatefulSet) { add(o) }),
-		EachIn(ctx, s.queryFor("daemonsets"), apps.DaemonSets, func(o *appsv1.DaemonSet) { add(o) }),
+	var errs [3]error
+	Together(
+		func() {
+			errs[0] = EachIn(ctx, s.queryFor("deployments"), apps.Deployments, func(o *appsv1.Deployment) { add(o) })
+		},
+		func() {
+			errs[1] = EachIn(ctx, s.queryFor("statefulsets"), apps.StatefulSets, func(o *appsv1.StatefulSet) { add(o) })
+		},
+		func() {
+			errs[2] = EachIn(ctx, s.queryFor("daemonsets"), apps.DaemonSets, func(o *appsv1.DaemonSet) { add(o) })
+		},
 	)
-	return sidecars, err
+
+	// The answer must not depend on which list has arrived first.
+	slices.SortStableFunc(sidecars, func(a, b *Deployed) int { return cmp.Compare(a.Kind, b.Kind) })
+	return sidecars, errors.Join(errs[:]...)
 }
 
-// listRegisteredDrivers returns the drivers that CSIDriver and CSINode objects name.
-func (s Survey) listRegisteredDrivers(ctx context.Context) (sets.Set[string], error) {
+// readRegisteredDrivers fills in the drivers that CSIDriver and CSINode objects name.
+func (s Survey) readRegisteredDrivers(ctx context.Context, inv *Inventory) {
 	names := sets.New[string]()
 	addDriver := func(driver *storagev1.CSIDriver) { names.Insert(driver.Name) }
-	addDriversOfNode := func(node *storagev1.CSINode) {
-		for _, driver := range node.Spec.Drivers {
-			names.Insert(driver.Name)
-		}
-	}
 
-	storage := s.Client.StorageV1()
-	err := errors.Join(
-		Each(ctx, Query{Resource: "csidrivers"}, storage.CSIDrivers().List, addDriver),
-		Each(ctx, Query{Resource: "csinodes"}, storage.CSINodes().List, addDriversOfNode),
+	var driversErr, nodesErr error
+	Together(
+		func() {
+			driversErr = Each(ctx, Query{Resource: "csidrivers"}, s.Client.StorageV1().CSIDrivers().List, addDriver)
+		},
+		func() { inv.OnNodes, nodesErr = ReadRegistrations(ctx, s.Client) },
 	)
-	return names, err
+	inv.Registered = names.Union(sets.KeySet(inv.OnNodes))
+	inv.RegisteredErr = errors.Join(driversErr, nodesErr)
 }
 
 // listLeases returns all Leases except for the heartbeats of nodes.

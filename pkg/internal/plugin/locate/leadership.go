@@ -43,6 +43,8 @@ type Leadership struct {
 	// running all the same.
 	Err error
 
+	// asOf is when the leader Lease was requested, by the API server's clock.
+	asOf time.Time
 	// lease is the driver's leader Lease, even if it has expired. It is nil if none was found.
 	lease *coordinationv1.Lease
 	// holderLease is the leader Lease or the record that Holder holds. It is nil if Err is set.
@@ -60,14 +62,15 @@ type Leadership struct {
 var UnknownDriver = Leadership{Err: errors.New("no Lease or argument identifies its driver")}
 
 // LeadershipOf returns the holder of the driver's leader Lease, or else the holder of a live record.
-// If lease is nil, readErr is the error of reading it, or nil if the Lease does not exist.
+// If lease is nil, readErr is the error of reading it, or nil if the Lease does not exist. asOf is
+// when it was requested.
 func LeadershipOf(
-	driver string, lease *coordinationv1.Lease, readErr error, records []operations.Record, now time.Time,
+	driver string, lease *coordinationv1.Lease, readErr error, records []operations.Record, asOf time.Time,
 ) Leadership {
 	var err error
 	switch {
 	case lease != nil:
-		err = checkHeld(lease, now)
+		err = checkHeld(lease, asOf)
 	case readErr != nil:
 		err = fmt.Errorf("look for the leader lease of driver %s: %w", driver, readErr)
 	default:
@@ -75,23 +78,24 @@ func LeadershipOf(
 			errNoLeases, driver)
 	}
 	if err == nil {
-		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, lease: lease, holderLease: lease}
+		return Leadership{Holder: holderOf(lease), Namespace: lease.Namespace, asOf: asOf, lease: lease, holderLease: lease}
 	}
 
 	// A sidecar without leader election still renews the records of its operations.
 	for _, record := range records {
-		isLive := record.Held(now) && now.Sub(Renewed(record.Lease)) <= liveRecordAge
+		isLive := record.Held() && record.AsOf.Sub(Renewed(record.Lease)) <= liveRecordAge
 		servesWholeCluster := record.Operation != nil && record.Operation.Node == ""
 		if isLive && servesWholeCluster && !isLeftByFormerLeader(record.Lease, lease) {
 			return Leadership{
 				Holder:      holderOf(record.Lease),
 				Namespace:   record.Lease.Namespace,
+				asOf:        asOf,
 				lease:       lease,
 				holderLease: record.Lease,
 			}
 		}
 	}
-	return Leadership{Err: err, lease: lease}
+	return Leadership{Err: err, asOf: asOf, lease: lease}
 }
 
 // isLeftByFormerLeader reports whether a record belongs to a leader that has died or has released
@@ -104,18 +108,17 @@ func isLeftByFormerLeader(record, leaderLease *coordinationv1.Lease) bool {
 }
 
 // Leadership returns which process works for a driver that has these records. Call Assign first.
-func (inv *Inventory) Leadership(driver string, records []operations.Record, now time.Time) Leadership {
-	return inv.leadershipAmong(driver, inv.leaderLeases(driver), inv.LeasesErr, records, now)
+func (inv *Inventory) Leadership(driver string, records []operations.Record) Leadership {
+	leaders := LeaderLeases{leases: inv.leaderLeases(driver), err: inv.LeasesErr, asOf: inv.LeasesAsOf}
+	return inv.leadershipAmong(driver, leaders, records)
 }
 
 // leadershipAmong is like Leadership for leader Leases that were read separately.
-func (inv *Inventory) leadershipAmong(
-	driver string, leases []*coordinationv1.Lease, readErr error, records []operations.Record, now time.Time,
-) Leadership {
-	current := currentLeases(slices.DeleteFunc(leases, inv.Ignores), now)
-	held := leasesHeldAt(current, now)
+func (inv *Inventory) leadershipAmong(driver string, leaders LeaderLeases, records []operations.Record) Leadership {
+	current := currentLeases(slices.DeleteFunc(slices.Clone(leaders.leases), inv.Ignores), leaders.asOf)
+	held := leasesHeldAt(current, leaders.asOf)
 
-	l := LeadershipOf(driver, inv.primaryLease(driver, current), readErr, records, now)
+	l := LeadershipOf(driver, inv.primaryLease(driver, current), leaders.err, records, leaders.asOf)
 	l.isStranger = l.holderLease != nil && inv.IsStranger(driver, l.holderLease)
 	l.isContested = len(held) > 1
 	hasOurLeader := slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
@@ -132,11 +135,11 @@ func (l Leadership) LeaderLease() *coordinationv1.Lease {
 
 // Leadership is for a sidecar whose Driver is unknown, and returns what its Lease shows. It returns
 // UnknownDriver if the sidecar is nil or has no Lease.
-func (d *Deployed) Leadership(now time.Time) Leadership {
+func (d *Deployed) Leadership() Leadership {
 	if d == nil || d.Lease == nil {
 		return UnknownDriver
 	}
-	return LeadershipOf("", d.Lease, nil, nil, now)
+	return LeadershipOf("", d.Lease, nil, nil, d.leaseAsOf)
 }
 
 // Elected reports whether the holder has the leader Lease, and not just a record.

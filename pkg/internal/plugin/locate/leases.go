@@ -70,16 +70,16 @@ func (inv *Inventory) IsStranger(driver string, lease *coordinationv1.Lease) boo
 // currentLeases leaves out those of a driver's leader Leases that an earlier installation has left
 // behind. It returns all that were held at the time of the latest renewal or, if none was, the Lease
 // that was renewed last.
-func currentLeases(leases []*coordinationv1.Lease, now time.Time) []*coordinationv1.Lease {
+func currentLeases(leases []*coordinationv1.Lease, asOf time.Time) []*coordinationv1.Lease {
 	if len(leases) == 0 {
 		return nil
 	}
 
 	newest := slices.MaxFunc(leases, func(a, b *coordinationv1.Lease) int { return Renewed(a).Compare(Renewed(b)) })
 	latestRenewal := Renewed(newest)
-	if latestRenewal.After(now) {
+	if latestRenewal.After(asOf) {
 		// A date in the future would make every other Lease look expired.
-		latestRenewal = now
+		latestRenewal = asOf
 	}
 
 	held := leasesHeldAt(leases, latestRenewal)
@@ -118,11 +118,11 @@ func leasesHeldAt(leases []*coordinationv1.Lease, at time.Time) []*coordinationv
 
 // checkHeld returns nil if the leader Lease has a holder that renews it. Otherwise, the error wraps
 // ErrInactive, or errJustExpired if a difference between the clocks could explain the expiry.
-func checkHeld(lease *coordinationv1.Lease, now time.Time) error {
+func checkHeld(lease *coordinationv1.Lease, asOf time.Time) error {
 	name := lease.Namespace + "/" + lease.Name
 	renewedAt := Renewed(lease).UTC().Format(time.RFC3339)
 	duration := time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second
-	overdue := now.Sub(Renewed(lease).Add(duration))
+	overdue := asOf.Sub(Renewed(lease).Add(duration))
 
 	if holderOf(lease) == "" || overdue > clockMargin {
 		lastHolderClause := ""

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,6 +21,16 @@ import (
 // defaultPageSize is large to save round trips: a person waits for the answer, and is often far from
 // the API server.
 const defaultPageSize = 5000
+
+// Together runs independent reads at the same time, and returns when all have ended. Each stores
+// its own result and error, so a failure doesn't cancel the others.
+func Together(reads ...func()) {
+	var reading sync.WaitGroup
+	for _, read := range reads {
+		reading.Go(read)
+	}
+	reading.Wait()
+}
 
 // Query selects the objects to list.
 type Query struct {

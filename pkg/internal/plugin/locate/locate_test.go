@@ -35,7 +35,7 @@ func TestLeadership(t *testing.T) {
 		return []runtime.Object{lease("ns", holder, age)}
 	}
 	record := func(node string, age time.Duration) []operations.Record {
-		return []operations.Record{{Lease: lease("ns", "pod_1", age), Operation: &operations.Operation{Node: node}}}
+		return []operations.Record{{Lease: lease("ns", "pod_1", age), Operation: &operations.Operation{Node: node}, AsOf: now}}
 	}
 	slowed := record("", 3*time.Minute)
 	slowed[0].Lease.Spec.LeaseDurationSeconds = new(int32(430))
@@ -59,7 +59,10 @@ func TestLeadership(t *testing.T) {
 		"an expired operation":       {records: record("", time.Hour), want: "unknown"},
 		"the operation of some node": {records: record("n", 0), want: "unknown"},
 	} {
-		l := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}.Leadership(t.Context(), tc.records, now)
+		search := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}
+		leaders := search.LeaderLeases(t.Context())
+		leaders.asOf = now
+		l := search.Leadership(leaders, tc.records)
 		got, err := l.Namespace+"/"+l.Pod(), l.Err
 		if errors.Is(err, ErrInactive) {
 			got = "inactive"

@@ -70,11 +70,11 @@ func TestRivalDoesNotHideOurSidecarWithoutElection(t *testing.T) {
 		Sidecars:   []*Deployed{d},
 		Registered: sets.New("d"),
 		Leases:     []*coordinationv1.Lease{lease("tenant", "stranger", 0)},
-		readAt:     now,
+		LeasesAsOf: now,
 	}
 	inv.Assign()
 
-	leadership := inv.Leadership("d", nil, now)
+	leadership := inv.Leadership("d", nil)
 	if leadership.RunsOurs(inv.SidecarsOf("d")...) {
 		t.Error("this program is confirmed beside a rival")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
@@ -26,6 +27,14 @@ import (
 // recordReader reads the records of all namespaces, where any tenant can write some. Its limit is the
 // size of an object's annotations, which is the most that a request could have without compression.
 var recordReader = operations.Reader{MaxRequestBytes: 256 << 10}
+
+// dated sets the time at which the records were requested, and returns them.
+func dated(records []operations.Record, asOf time.Time) []operations.Record {
+	for i := range records {
+		records[i].AsOf = asOf
+	}
+	return records
+}
 
 // Described returns the operation that a record describes, and never nil. If the sidecar cannot
 // replay the record, for example because it is a copy from a backup, the result is a partial

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -36,6 +37,7 @@ type Search struct {
 // Operations returns the records of unfinished CreateVolume operations, from as much of the cluster
 // as the user is allowed to read. unseen says which part was left out, and is nil if none was.
 func (s Search) Operations(ctx context.Context) (records []operations.Record, unseen, err error) {
+	requested := time.Now()
 	leasesIn := s.Client.CoordinationV1().Leases
 	records, err = recordReader.ListByLabel(ctx, leasesIn(metav1.NamespaceAll), s.Driver)
 
@@ -59,12 +61,20 @@ func (s Search) Operations(ctx context.Context) (records []operations.Record, un
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the operations: %w", err)
 	}
-	return records, unseen, nil
+	return dated(records, serverclock.Of(s.Client).At(requested)), unseen, nil
 }
 
-// Leadership reads the driver's leader Lease, and returns which process works for the driver
-// according to that Lease and the records.
-func (s Search) Leadership(ctx context.Context, records []operations.Record, now time.Time) Leadership {
+// LeaderLeases are the leader Leases of one driver, as one read has found them.
+type LeaderLeases struct {
+	leases []*coordinationv1.Lease
+	err    error
+	// asOf is when they were requested, by the API server's clock.
+	asOf time.Time
+}
+
+// LeaderLeases reads the driver's leader Leases in all namespaces.
+func (s Search) LeaderLeases(ctx context.Context) LeaderLeases {
+	requested := time.Now()
 	name := election.LeaseName(s.Driver)
 	leasesIn := s.Client.CoordinationV1().Leases
 
@@ -75,7 +85,12 @@ func (s Search) Leadership(ctx context.Context, records []operations.Record, now
 			leases = append(leases, lease)
 		}
 	}
-	return cmp.Or(s.Inventory, &Inventory{}).leadershipAmong(s.Driver, leases, listErr, records, now)
+	return LeaderLeases{leases: leases, err: listErr, asOf: serverclock.Of(s.Client).At(requested)}
+}
+
+// Leadership returns which process works for the driver according to its leader Leases and records.
+func (s Search) Leadership(leaders LeaderLeases, records []operations.Record) Leadership {
+	return cmp.Or(s.Inventory, &Inventory{}).leadershipAmong(s.Driver, leaders, records)
 }
 
 // Pod reads the pod of the process that works for the driver.

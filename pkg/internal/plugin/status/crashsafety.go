@@ -21,29 +21,27 @@ import (
 // operations are recorded. The sidecar keeps an unused Lease for the same time.
 const evidenceLifetime = 10 * time.Minute
 
-// isRecent reports whether something that happened at the given time still counts as evidence.
-func (d *driver) isRecent(at time.Time) bool {
-	return d.now.Sub(at) < evidenceLifetime
+// hasRecentRecord reports whether the last write of a record still counts as evidence.
+func (d *driver) hasRecentRecord() bool {
+	return d.lastRecordWrite().After(d.LeasesAsOf.Add(-evidenceLifetime))
 }
 
 // crashSafety returns the value of sidecarReport.CrashSafe and, unless that is "yes", the cause.
-// The Program and Leader of described must be set. lastRecordWrite is zero if no record is known.
-func (d *driver) crashSafety(
-	described *sidecarReport, sidecars []*locate.Deployed, lastRecordWrite time.Time,
-) (answer, cause string) {
+// The Program and Leader of described must be set.
+func (d *driver) crashSafety(described *sidecarReport, sidecars []*locate.Deployed) (answer, cause string) {
 	if described.Program == programExternalProvisioner {
 		return crashSafeNo, "external-provisioner records no operations"
 	}
 	if obstacle := obstacleToRecording(sidecars); obstacle != "" {
 		return crashSafeNo, obstacle
 	}
-	if failure := d.currentRecordFailure(lastRecordWrite); failure != nil {
+	if failure := d.currentRecordFailure(); failure != nil {
 		return crashSafeNo, failure.Message
 	}
 	if described.Program != programCSIProvisioner {
 		return unknown, "no Lease shows which program is running"
 	}
-	if d.isRecent(lastRecordWrite) {
+	if d.hasRecentRecord() {
 		return crashSafeYes, ""
 	}
 
@@ -110,13 +108,13 @@ func (d *driver) lastRecordWrite() time.Time {
 
 // currentRecordFailure returns the event about the last failure to record an operation. It returns
 // nil if there is none, if the failure isn't recent, or if a record has been written since.
-func (d *driver) currentRecordFailure(lastRecordWrite time.Time) *corev1.Event {
+func (d *driver) currentRecordFailure() *corev1.Event {
 	failure := d.lastRecordFailure()
-	if failure == nil || !d.isRecent(failure.LastTimestamp.Time) {
+	if failure == nil || d.now.Sub(failure.LastTimestamp.Time) >= evidenceLifetime {
 		return nil
 	}
 	// An event's timestamp has whole seconds, so the failure may have happened up to a second later.
-	if failure.LastTimestamp.Add(time.Second).Before(lastRecordWrite) {
+	if failure.LastTimestamp.Add(time.Second).Before(d.lastRecordWrite()) {
 		return nil
 	}
 	return failure

@@ -71,7 +71,7 @@ func (d *driver) isRelevant() bool {
 		return false
 	}
 
-	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.isRecent(d.lastRecordWrite())
+	hasSidecar := len(d.SidecarsOf(d.name)) > 0 || d.leadership().Err == nil || d.hasRecentRecord()
 	if hasSidecar {
 		return true
 	}
@@ -123,13 +123,13 @@ func (d *driver) report(rollouts reportedRollouts) driverReport {
 
 // leadership returns what the driver's Leases say about which sidecar serves it.
 func (d *driver) leadership() locate.Leadership {
-	return d.Leadership(d.name, d.ownRecords, d.now)
+	return d.Leadership(d.name, d.ownRecords)
 }
 
 // overallHealth returns the health of all the driver's sidecars together. Unlike healthOn, it
 // counts leaders in several namespaces as a fault.
 func (d *driver) overallHealth() locate.Health {
-	if health, hasSeveralLeaders := d.Rivalry(d.name, d.now); hasSeveralLeaders {
+	if health, hasSeveralLeaders := d.Rivalry(d.name); hasSeveralLeaders {
 		return health
 	}
 	return d.healthOn(anyNode)

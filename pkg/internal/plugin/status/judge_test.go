@@ -29,7 +29,7 @@ var now = time.Unix(1_800_000_000, 0)
 // healthy returns a cluster whose driver has a leader, and the classes "fast" and "late".
 func healthy() *snapshot {
 	s := newSnapshot()
-	s.Inventory = &locate.Inventory{Registered: sets.New(name), Classes: locate.Classes{
+	s.Inventory = &locate.Inventory{LeasesAsOf: now, Registered: sets.New(name), Classes: locate.Classes{
 		"fast": fixture.Class("fast").Provisioner(name).Obj(),
 		"late": fixture.Class("late").Provisioner(name).WaitForFirstConsumer().Obj(),
 	}}
@@ -71,7 +71,7 @@ func (s *snapshot) record(volume string, age time.Duration) {
 	lease := s.Leases[0].DeepCopy()
 	lease.Spec.AcquireTime = &metav1.MicroTime{Time: now.Add(-age)}
 	op := &operations.Operation{Driver: name, VolumeName: volume, Claim: operations.Object{Namespace: "ns", Name: "gone"}}
-	s.records = append(s.records, operations.Record{Lease: lease, Operation: op})
+	s.records = append(s.records, operations.Record{Lease: lease, Operation: op, AsOf: now})
 }
 
 func refused(resource string) error {
@@ -221,7 +221,7 @@ func TestCrashSafetyByRights(t *testing.T) {
 		s := healthy()
 		s.eventsErr = tc.eventsErr
 		sidecars := []*locate.Deployed{{Rights: &locate.Rights{}, OptionsErr: tc.optionsErr}}
-		got, cause := drivers{}.getOrAdd(name, s, view{now: now}).crashSafety(&sidecarReport{Program: programCSIProvisioner}, sidecars, time.Time{})
+		got, cause := drivers{}.getOrAdd(name, s, view{now: now}).crashSafety(&sidecarReport{Program: programCSIProvisioner}, sidecars)
 		if got != tc.want {
 			t.Errorf("%s: %s (%s), want %s", title, got, cause, tc.want)
 		}

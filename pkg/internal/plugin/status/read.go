@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -90,33 +89,19 @@ func read(
 	}
 	s.serverVersion = server.GitVersion
 
+	survey := locate.Survey{
+		Client:     client,
+		Caller:     caller,
+		Fallback:   fallbackNamespace,
+		OnPod:      s.pods.Add,
+		OnWorkload: s.workloads.Add,
+	}
 	// These lists run in parallel. Each one writes to its own fields of the snapshot.
-	var lists sync.WaitGroup
-	lists.Go(func() {
-		survey := locate.Survey{
-			Client:     client,
-			Caller:     caller,
-			Fallback:   fallbackNamespace,
-			OnPod:      s.pods.Add,
-			OnWorkload: s.workloads.Add,
-		}
-		s.Inventory = survey.Read(ctx)
-	})
-	lists.Go(func() {
-		allClaims := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallbackNamespace}
-		s.claimsErr = locate.EachIn(ctx, allClaims, client.CoreV1().PersistentVolumeClaims, s.addClaim)
-	})
-	lists.Go(func() {
-		allPVs := locate.Query{Resource: "persistentvolumes"}
-		s.pvsErr = locate.Each(ctx, allPVs, client.CoreV1().PersistentVolumes().List, s.addPV)
-	})
-	lists.Go(func() {
-		s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments()
-	})
-	lists.Go(func() {
-		s.eventsErr = s.readEvents(ctx, client, "type="+corev1.EventTypeWarning, fallbackNamespace)
-	})
-	lists.Wait()
+	s.Inventory = survey.Read(ctx,
+		func() { s.readVolumes(ctx, client, fallbackNamespace) },
+		func() { s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments() },
+		func() { s.eventsErr = s.readEvents(ctx, client, "type="+corev1.EventTypeWarning, fallbackNamespace) },
+	)
 
 	// Each list of events makes the API server read all events, so a reason is listed only if some
 	// PVC may have an event with that reason.
@@ -131,6 +116,16 @@ func read(
 	s.records = s.Records()
 	s.recordsErr = s.LeasesErr
 	return s, context.Cause(ctx)
+}
+
+// readVolumes lists the PVCs, and then the PersistentVolumes. In any other order, a PVC that is bound
+// in between would seem to have lost its volume.
+func (s *snapshot) readVolumes(ctx context.Context, client kubernetes.Interface, fallbackNamespace string) {
+	allClaims := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallbackNamespace}
+	s.claimsErr = locate.EachIn(ctx, allClaims, client.CoreV1().PersistentVolumeClaims, s.addClaim)
+
+	allPVs := locate.Query{Resource: "persistentvolumes"}
+	s.pvsErr = locate.Each(ctx, allPVs, client.CoreV1().PersistentVolumes().List, s.addPV)
 }
 
 // readEvents adds the events that match a field selector to the snapshot.

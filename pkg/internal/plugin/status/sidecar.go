@@ -21,7 +21,6 @@ import (
 func (d *driver) sidecarReport() *sidecarReport {
 	sidecars := d.SidecarsOf(d.name)
 	leadership := d.leadership()
-	lastRecordWrite := d.lastRecordWrite()
 
 	result := newSidecarReport(d.overallHealth(), leadership, d.now, sidecars...)
 	if leadership.Elected() {
@@ -38,12 +37,12 @@ func (d *driver) sidecarReport() *sidecarReport {
 	leaderLease := leadership.LeaderLease()
 	isLeaseBelieved := leaderLease != nil && !d.IsStranger(d.name, leaderLease)
 	wasLastLeader := isLeaseBelieved && election.IsOwnProgram(locate.LastHolder(leaderLease))
-	isCSIProvisioner := leadership.RunsOurs(sidecars...) || d.isRecent(lastRecordWrite) || wasLastLeader
+	isCSIProvisioner := leadership.RunsOurs(sidecars...) || d.hasRecentRecord() || wasLastLeader
 	if result.Program == unknown && isCSIProvisioner {
 		result.Program = programCSIProvisioner
 	}
 
-	result.CrashSafe, result.CrashSafeCause = d.crashSafety(result, sidecars, lastRecordWrite)
+	result.CrashSafe, result.CrashSafeCause = d.crashSafety(result, sidecars)
 	return result
 }
 
@@ -83,7 +82,7 @@ func unassignedSidecarReports(
 			continue
 		}
 
-		leadership := sidecar.Leadership(v.now)
+		leadership := sidecar.Leadership()
 		health := sidecar.Health(leadership, anyNode, v.now)
 		warnings := append(rollouts.warnOnce(v.now, sidecar), killWarnings(v.now, sidecar)...)
 		hasProblem := health.State == locate.Down || len(warnings) > 0

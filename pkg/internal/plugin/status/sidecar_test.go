@@ -39,6 +39,7 @@ func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployme
 	client := fake.NewClientset(append(objects, deployment, pod)...)
 	s := newSnapshot()
 	s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
+	s.LeasesAsOf = now
 	return s
 }
 

@@ -40,11 +40,11 @@ type OperationFacts struct {
 // OfOperation returns why an operation has not finished.
 func OfOperation(f OperationFacts, now time.Time) Wait {
 	start := cmp.Or(f.Record.Since(), f.Record.Lease.CreationTimestamp.Time)
-	return f.waitToFinish(now).notBefore(start)
+	return f.waitToFinish().notBefore(start)
 }
 
 // waitToFinish returns the result of OfOperation, except for the time at which the wait began.
-func (f OperationFacts) waitToFinish(now time.Time) Wait {
+func (f OperationFacts) waitToFinish() Wait {
 	if f.Record.Err != nil {
 		return newWaitf(Blocked, "NotReplayed", "the record is not replayed: %v", f.Record.Err)
 	}
@@ -56,7 +56,7 @@ func (f OperationFacts) waitToFinish(now time.Time) Wait {
 		return w // Whatever the record says, nothing happens until the sidecar is back.
 	case f.Record.Forgotten:
 		return newWait(Transient, "Forgotten", "it was ended manually, and the sidecar has not noticed yet")
-	case !f.Record.Held(now):
+	case !f.Record.Held():
 		return newWait(Transient, "Left", "no sidecar has taken it over")
 	case f.ClaimErr == nil && provisioning.IsOrphaned(f.Claim):
 		w.Reason = reasonOrphaned
