@@ -44,7 +44,7 @@ func awaitServing(ctx context.Context, check checkFunc, progress io.Writer) (*ch
 		case <-time.After(pause):
 		}
 
-		next, err := checkWithoutDeadline(ctx, check)
+		next, err := check(ctx)
 		switch {
 		case ctx.Err() != nil:
 			// This run was interrupted, so keep the answer of the last complete run.
@@ -56,16 +56,4 @@ func awaitServing(ctx context.Context, check checkFunc, progress io.Writer) (*ch
 		}
 	}
 	return answer, nil
-}
-
-// checkWithoutDeadline runs check with a context that is canceled when ctx ends, but has no
-// deadline. client-go's rate limiter fails requests shortly before a deadline, and the answer would
-// then describe those failures instead of the sidecar.
-func checkWithoutDeadline(ctx context.Context, check checkFunc) (*checkAnswer, error) {
-	checkCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	stop := context.AfterFunc(ctx, cancel)
-	defer stop()
-
-	return check(checkCtx)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os"
-	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -61,7 +60,7 @@ type command struct {
 // NewCommand returns the command check of csi-provisioner. Only package app can use it.
 func NewCommand(o *options.Options) query.Command {
 	const short = "Check a sidecar's arguments, driver and RBAC permissions"
-	c := &command{Base: query.NewBase(o, time.Minute, "check", short, checkHelp)}
+	c := &command{Base: query.NewBase(o, query.DefaultWait, "check", short, checkHelp)}
 
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
 		"The sidecar's `namespace`. For a workload, the default is the namespace of the current context.")

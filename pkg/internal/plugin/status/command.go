@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
@@ -44,9 +43,8 @@ type command struct {
 
 // NewCommand returns the status command.
 func NewCommand(opts *options.Options) query.Command {
-	c := &command{
-		Base: query.NewBase(opts, time.Minute, "status", "Show what is stuck in the cluster, and why", statusHelp),
-	}
+	const short = "Show what is stuck in the cluster, and why"
+	c := &command{Base: query.NewBase(opts, query.DefaultWait, "status", short, statusHelp)}
 	c.Own.StringVar(&c.onlyDriver, "driver", "", "Show only the driver with this `name`.")
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
 		"Show only the PVCs in this `namespace`, with their volumes and drivers. "+
@@ -67,7 +65,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	// In a sidecar's container, AdoptProcess replaces c.Options with the options of that sidecar.
 	commandOptions := c.Options
 	c.AdoptProcess()
-	clients, err := query.ReadOnlyClients(ctx, commandOptions)
+	clients, err := query.ReadOnlyClients(ctx, c.Options)
 	if err != nil {
 		return nil, err
 	}
