@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 
@@ -24,6 +25,8 @@ type driver struct {
 	objects guard.Objects
 	// pods are the pods that have the sidecar.
 	pods []*corev1.Pod
+	// leaderLease is the driver's leader Lease, even if it has expired, or nil.
+	leaderLease *coordinationv1.Lease
 
 	// runsExternalProvisioner and runsCSIProvisioner say which program is seen to serve the driver.
 	// Both are false if that is unknown.
@@ -55,8 +58,9 @@ func (s *snapshot) findSidecar(d *driver) {
 	leadership := s.inventory.Leadership(d.name, d.records)
 	d.runsExternalProvisioner = leadership.RunsOriginal(sidecars...)
 	d.runsCSIProvisioner = leadership.RunsOurs(sidecars...)
-	d.hasRival = !d.runsCSIProvisioner && leadership.MayRunOurs(sidecars...)
+	d.hasRival = leadership.HasRival(sidecars...)
 	d.isActive = d.runsCSIProvisioner || s.inventory.Health(d.name, leadership, "", s.now).State == locate.Active
+	d.leaderLease = leadership.LeaderLease()
 	d.pods = locate.PodsOf(sidecars)
 
 	// The flags of the command apply only if the sidecar's own flags can't be seen.

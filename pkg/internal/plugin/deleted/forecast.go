@@ -103,6 +103,9 @@ func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 	switch {
 	case verdict.Action == guard.Ignore:
 		return unscheduledDeletion(unknown, verdict.Cause.Error())
+	case verdict.InOwnDelay() && v.driver.hasRival:
+		return unscheduledDeletion(unknown,
+			"another sidecar may serve the driver, and ignore the delete delay; otherwise "+verdict.Cause.Error())
 	case verdict.InOwnDelay() && facts.Delay.FromSeen:
 		return unscheduledDeletion(unknown,
 			"the PersistentVolume does not record when it was released; its event has the time of the deletion")

@@ -162,11 +162,23 @@ func (d *Deployed) needsGuess() bool {
 	return d.Driver == "" && !servesUnnamedDriver
 }
 
-// isUnaccountedFor reports whether a real sidecar works without leader election, and no driver is
+// contendersFor returns the sidecars that may be the driver's real one: its own, and those from which
+// a stranger may have taken the driver in Assign. None of them is denied.
+func (inv *Inventory) contendersFor(driver string) []*Deployed {
+	leases := inv.leaderLeases(driver)
+	return filter(inv.Sidecars, func(sidecar *Deployed) bool {
+		// The Lease of a stopped sidecar has expired, so Assign passes it over in favor of a live one.
+		isBeside := func(lease *coordinationv1.Lease) bool { return lease.Namespace == sidecar.LeaseNamespace() }
+		mayHaveLed := sidecar.needsGuess() && slices.ContainsFunc(leases, isBeside)
+		return !sidecar.isDenied() && (sidecar.Driver == driver || sidecar.isUnaccountedFor() || mayHaveLed)
+	})
+}
+
+// isUnaccountedFor reports whether a believed sidecar works without leader election, and no driver is
 // left for it. Its driver may be one for which Assign has taken a stranger's Lease for the leader.
 func (d *Deployed) isUnaccountedFor() bool {
 	hasNoDriver := d.needsGuess() && len(d.Candidates) == 0
-	return hasNoDriver && d.access == accessPermitted && !d.usesLeaderElection()
+	return hasNoDriver && !d.isDenied() && !d.usesLeaderElection()
 }
 
 // acceptOnlyCandidate makes the sidecar's only candidate its driver, and marks that as a guess.
@@ -178,11 +190,13 @@ func (d *Deployed) acceptOnlyCandidate(evidence string) {
 }
 
 // Identify sets the Driver, or else the Candidates, of a sidecar that the caller has read itself.
-// It adds the sidecar to the inventory if it is missing there, and calls Assign.
+// It calls Assign on a copy of the inventory, to which it adds the sidecar if that is missing.
 //
 // Afterward, Evidence says what Driver rests on, but Guessed may be false for a guess. Candidates
 // has a meaning only if Driver is empty.
 func (inv *Inventory) Identify(sidecar *Deployed) {
+	inv = inv.clone()
+
 	// The user has named the workload, so it gets an answer whatever its permissions are.
 	if slices.ContainsFunc(inv.Impostors, sidecar.isSameAs) {
 		inv.restoreImpostors()
@@ -210,6 +224,21 @@ func (inv *Inventory) Identify(sidecar *Deployed) {
 		// The sidecar may be a second workload of any driver, as during a migration.
 		sidecar.Candidates = drivers
 	}
+}
+
+// clone returns a copy whose sidecars and Leases can be changed without affecting the original.
+func (inv *Inventory) clone() *Inventory {
+	cloneAll := func(sidecars []*Deployed) (copies []*Deployed) {
+		for _, sidecar := range sidecars {
+			copies = append(copies, new(*sidecar))
+		}
+		return copies
+	}
+	c := *inv
+	c.Sidecars = cloneAll(inv.Sidecars)
+	c.Impostors = cloneAll(inv.Impostors)
+	c.Leases = slices.Clone(inv.Leases)
+	return &c
 }
 
 // findOrAdd returns the inventory's entry for the same workload and container as the sidecar. If

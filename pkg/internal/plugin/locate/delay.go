@@ -27,7 +27,9 @@ func (l Leadership) DeleteDelay(caller *options.Options, sidecars ...*Deployed) 
 	if l.isContested {
 		return nil // Any of the leaders may delete a volume.
 	}
-	if slices.ContainsFunc(sidecars, (*Deployed).isDenied) {
+	isDisputed := l.isStranger || (l.hasCompetition && !l.Elected())
+	isDoubted := func(sidecar *Deployed) bool { return sidecar.isDenied() || (isDisputed && sidecar.isUnreviewed()) }
+	if slices.ContainsFunc(sidecars, isDoubted) {
 		return l.delayOfCaller(caller) // Any tenant may have written those arguments.
 	}
 	return l.delayOfSidecars(caller, sidecars)

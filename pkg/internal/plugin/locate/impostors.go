@@ -24,8 +24,8 @@ import (
 type access int
 
 const (
-	// accessUnknown means that no review has answered. The sidecar is believed, so that a caller who
-	// may not ask for reviews still gets answers.
+	// accessUnknown means that no review has answered. The sidecar is believed unless another one
+	// competes with it, so that a caller who may not ask for reviews still gets answers.
 	accessUnknown access = iota
 	accessPermitted
 	accessDenied
@@ -68,6 +68,22 @@ var CreateVolumes = authorizationv1.ResourceAttributes{Verb: "create", Resource:
 
 func (d *Deployed) isDenied() bool {
 	return d.access == accessDenied
+}
+
+func (d *Deployed) isUnreviewed() bool {
+	return d.access == accessUnknown
+}
+
+// hasUnreviewedCompetition reports whether an unreviewed workload runs for the driver, while another
+// namespace has a sidecar that may be the real one, and that isn't seen to run this program.
+func (inv *Inventory) hasUnreviewedCompetition(driver string) bool {
+	contenders := inv.contendersFor(driver)
+	return slices.ContainsFunc(inv.SidecarsOf(driver), func(sidecar *Deployed) bool {
+		competes := func(other *Deployed) bool {
+			return other.Pod.Namespace != sidecar.Pod.Namespace && other.ProvisioningPod() == ""
+		}
+		return sidecar.isUnreviewed() && !sidecar.hasNoPods() && slices.ContainsFunc(contenders, competes)
+	})
 }
 
 // screening is what setImpostorsAside has found out, apart from the Impostors themselves.

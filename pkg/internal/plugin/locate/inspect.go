@@ -72,7 +72,8 @@ var ErrDoubtfulLeader = errors.New("the leader may be an impostor")
 func (s Survey) InspectLeader(ctx context.Context, pod *corev1.Pod, leadership Leadership) (*Deployed, error) {
 	deployed := &Deployed{Workload: workload.OfPod(pod), Pods: []*corev1.Pod{pod}}
 	s.reviewAccess(ctx, deployed)
-	if leadership.isContested || deployed.isDenied() {
+	// Only the other workloads can show whether an unreviewed one has a competitor.
+	if leadership.isContested || deployed.access != accessPermitted {
 		return nil, ErrDoubtfulLeader
 	}
 
@@ -130,7 +131,7 @@ func (s Survey) readRightsAndLog(ctx context.Context, deployed *Deployed) {
 // reviewPermissions asks the API server about the permissions that are missing most often; the
 // command "check" asks about all. It returns nil if any review fails.
 func (s Survey) reviewPermissions(ctx context.Context, deployed *Deployed) *Rights {
-	if deployed.access == accessUnknown {
+	if deployed.isUnreviewed() {
 		return nil
 	}
 	leaseNamespace := deployed.LeaseNamespace()

@@ -51,6 +51,8 @@ type Leadership struct {
 	holderLease *coordinationv1.Lease
 	// isStranger means that holderLease proves nothing, as Inventory.IsStranger decides.
 	isStranger bool
+	// hasCompetition means that no pod proves anything, as Inventory.hasUnreviewedCompetition decides.
+	hasCompetition bool
 	// isContested means that leader Leases are held in several namespaces.
 	isContested bool
 	// hasOurProcess means that this program holds any leader Lease, even if another one counts, or runs
@@ -120,6 +122,7 @@ func (inv *Inventory) leadershipAmong(driver string, leaders LeaderLeases, recor
 
 	l := LeadershipOf(driver, inv.primaryLease(driver, current), leaders.err, records, leaders.asOf)
 	l.isStranger = l.holderLease != nil && inv.IsStranger(driver, l.holderLease)
+	l.hasCompetition = inv.hasUnreviewedCompetition(driver)
 	l.isContested = len(held) > 1
 	hasOurLeader := slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
 		return election.IsOwnProgram(holderOf(lease))

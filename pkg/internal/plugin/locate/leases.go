@@ -47,24 +47,20 @@ func (inv *Inventory) primaryLease(driver string, current []*coordinationv1.Leas
 	return current[0]
 }
 
-// IsStranger reports whether a Lease is outside the namespaces in which the driver's sidecars keep
-// theirs, while one of those sidecars is certainly real. Any tenant may have written such a Lease, so
-// it doesn't prove that this program serves the driver. Call Assign first.
+// IsStranger reports whether a Lease may be a tenant's, so that it doesn't prove that this program
+// serves the driver. That is so if a sidecar that may serve the driver keeps its Leases elsewhere, even
+// one that is scaled down, and no certainly real one accounts for the Lease. Call Assign first.
 func (inv *Inventory) IsStranger(driver string, lease *coordinationv1.Lease) bool {
-	hasRealSidecar := false
-	for _, sidecar := range inv.Sidecars {
-		mayServeDriver := sidecar.Driver == driver || sidecar.isUnaccountedFor()
-		if !mayServeDriver || sidecar.isDenied() {
-			continue
-		}
-		if sidecar.mayUseLease(lease.Namespace, LastHolder(lease)) {
+	hasCompetitor := false
+	for _, sidecar := range inv.contendersFor(driver) {
+		switch {
+		case !sidecar.mayUseLease(lease.Namespace, LastHolder(lease)):
+			hasCompetitor = true
+		case sidecar.access == accessPermitted:
 			return false
 		}
-		if sidecar.access == accessPermitted && !sidecar.hasNoPods() {
-			hasRealSidecar = true
-		}
 	}
-	return hasRealSidecar
+	return hasCompetitor
 }
 
 // currentLeases leaves out those of a driver's leader Leases that an earlier installation has left

@@ -32,13 +32,14 @@ func (l Leadership) RunsOurs(sidecars ...*Deployed) bool {
 	if l.Holder != "" && !election.IsOwnProgram(l.Holder) {
 		return false
 	}
-	return l.leaseProvesOurs(sidecars) || podsProveOurs(sidecars)
+	return l.leaseProvesOurs(sidecars) || (podsProveOurs(sidecars) && !l.hasCompetition)
 }
 
-// MayRunOurs reports whether a running process claims to be this program, even if a rival keeps
-// RunsOurs from confirming that.
-func (l Leadership) MayRunOurs(sidecars ...*Deployed) bool {
-	return l.hasOurProcess || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
+// HasRival reports whether a running process claims to be this program, but another Lease or sidecar
+// keeps RunsOurs from confirming that.
+func (l Leadership) HasRival(sidecars ...*Deployed) bool {
+	isClaimed := l.hasOurProcess || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
+	return isClaimed && !l.RunsOurs(sidecars...)
 }
 
 // leaseProvesOurs reports whether this program holds the Lease, and nothing speaks against its holder.
@@ -77,7 +78,9 @@ func (l Leadership) RunsOriginal(sidecars ...*Deployed) bool {
 	if l.Holder != "" && !election.IsOwnProgram(l.Holder) {
 		return true
 	}
-	if l.Holder != "" && !l.isStranger {
+	// Only a real sidecar that is running outweighs a stranger's Lease. Otherwise either may be right.
+	isRealAndRunning := func(d *Deployed) bool { return d != nil && d.access == accessPermitted && !d.hasNoPods() }
+	if l.Holder != "" && (!l.isStranger || !slices.ContainsFunc(sidecars, isRealAndRunning)) {
 		return false
 	}
 	return len(sidecars) > 0 && !slices.ContainsFunc(sidecars, mayRunThisProgram)
