@@ -4,6 +4,8 @@ package preflight
 // arguments.
 
 import (
+	"fmt"
+	"net"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -43,8 +45,9 @@ func (r *Report) checkPodSpec(
 	checksBefore := len(r.Checks)
 
 	r.checkGracePeriod(settings, spec)
-	r.checkProbePorts(settings, spec, sidecar)
+	r.checkProbes(settings, spec, sidecar)
 	r.checkPortConflict(settings, spec, sidecar)
+	r.checkProxies(settings, spec, sidecar)
 	r.suggestReadinessProbe(settings, facts, sidecar)
 
 	if len(r.Checks) == checksBefore {
@@ -64,8 +67,8 @@ func (r *Report) checkGracePeriod(settings Settings, spec *corev1.PodSpec) {
 	}
 }
 
-// checkProbePorts reports each HTTP probe of the sidecar that uses a port on which nothing listens.
-func (r *Report) checkProbePorts(settings Settings, spec *corev1.PodSpec, sidecar *corev1.Container) {
+// checkProbes reports each probe of the sidecar that cannot reach a server.
+func (r *Report) checkProbes(settings Settings, spec *corev1.PodSpec, sidecar *corev1.Container) {
 	probes := []struct {
 		name      string
 		probe     *corev1.Probe
@@ -77,24 +80,51 @@ func (r *Report) checkProbePorts(settings Settings, spec *corev1.PodSpec, sideca
 	}
 
 	for _, entry := range probes {
-		if entry.probe == nil || entry.probe.HTTPGet == nil {
+		if entry.probe == nil {
 			continue
 		}
-
-		// Containers share the pod's network, so another container may answer the probe.
-		port := workload.PortOf(sidecar, entry.probe.HTTPGet.Port)
-		isAnswered := port == settings.Port || otherContainerWithPort(spec, sidecar, port, declaresPort) != ""
-		if !isAnswered {
-			r.addWithImpact(entry.ifFailing, checkTypePod,
-				"the %s of container %s uses port %s, where csi-provisioner does not listen: add --http-endpoint=:%s",
-				entry.name, sidecar.Name, port, port)
+		if fault := probeFault(settings, spec, sidecar, entry.probe); fault != "" {
+			r.addWithImpact(entry.ifFailing, checkTypePod, "the %s of container %s %s", entry.name, sidecar.Name, fault)
 		}
+	}
+}
+
+// probeFault says why a probe of the sidecar cannot pass, and what to do. It returns "" if the probe
+// may pass.
+func probeFault(settings Settings, spec *corev1.PodSpec, sidecar *corev1.Container, probe *corev1.Probe) string {
+	var host, port string
+	switch {
+	case probe.HTTPGet != nil:
+		host, port = probe.HTTPGet.Host, workload.PortOf(sidecar, probe.HTTPGet.Port)
+	case probe.TCPSocket != nil:
+		host, port = probe.TCPSocket.Host, workload.PortOf(sidecar, probe.TCPSocket.Port)
+	default:
+		return ""
+	}
+
+	// The kubelet connects from the node, by default to the pod's IP address. So a loopback address
+	// is the pod's only with hostNetwork.
+	reachesLoopback := spec.HostNetwork && isLoopback(host)
+
+	switch {
+	case otherContainerWithPort(spec, sidecar, port, mayListenOn) != "":
+		return "" // Containers share the pod's network, so another one, such as a proxy, may answer.
+	case port == settings.Port && isLoopback(settings.host) && !reachesLoopback:
+		return fmt.Sprintf("cannot pass, because the kubelet cannot reach --http-endpoint=%s: remove the probe",
+			net.JoinHostPort(settings.host, port))
+	case port == settings.Port || probe.HTTPGet == nil:
+		return ""
+	case isLoopback(settings.host):
+		// Another --http-endpoint would cut off a proxy, or expose what is meant to stay in the pod.
+		return fmt.Sprintf("uses port %s, where csi-provisioner does not listen: remove the probe", port)
+	default:
+		return fmt.Sprintf("uses port %s, where csi-provisioner does not listen: add --http-endpoint=:%[1]s", port)
 	}
 }
 
 // suggestReadinessProbe warns if the sidecar has no readiness probe although it could pass one.
 func (r *Report) suggestReadinessProbe(settings Settings, facts Facts, sidecar *corev1.Container) {
-	if sidecar.ReadinessProbe != nil || !settings.servesReadyz(facts) {
+	if sidecar.ReadinessProbe != nil || isLoopback(settings.host) || !settings.servesReadyz(facts) {
 		return
 	}
 	if workload.Wrapper(sidecar) != "" {

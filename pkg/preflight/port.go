@@ -1,9 +1,10 @@
 package preflight
 
-// This file checks that no other container of the pod takes the port of the sidecar's HTTP server.
+// This file checks that the port of the sidecar's HTTP server suits the other containers of the pod.
 
 import (
 	"cmp"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
@@ -49,6 +50,34 @@ func (r *Report) checkPortConflict(settings Settings, spec *corev1.PodSpec, side
 	}
 }
 
+// upstreamInArgs matches the flag with which a proxy such as kube-rbac-proxy forwards to a port of
+// its own pod. Its only group captures the port.
+var upstreamInArgs = regexp.MustCompile(`--upstream[= ]http://(?:127\.0\.0\.1|localhost|\[::1\]):(\d+)`)
+
+// checkProxies warns of a proxy that seems to have lost the sidecar because its port was changed. No
+// pod fails then, but the metrics stop.
+func (r *Report) checkProxies(settings Settings, spec *corev1.PodSpec, sidecar *corev1.Container) {
+	if settings.Port == "" || otherContainerWithPort(spec, sidecar, settings.Port, forwardsTo) != "" {
+		return
+	}
+
+	for _, proxy := range workload.Running(spec) {
+		for _, port := range portsInArgs(&proxy, upstreamInArgs) {
+			if otherContainerWithPort(spec, sidecar, port, mayListenOn) == "" {
+				r.Add(Warning, checkTypePod,
+					"container %s forwards to port %s, where no container seems to listen. "+
+						"If it is the proxy for the sidecar's metrics, restore the original --http-endpoint and probes",
+					proxy.Name, port)
+			}
+		}
+	}
+}
+
+// isLoopback reports whether a host can be reached only from its own network namespace.
+func isLoopback(host string) bool {
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+}
+
 // hasReadyPod reports whether a workload is checked, and has a pod without a fault.
 func (s Settings) hasReadyPod() bool {
 	if s.deployed == nil {
@@ -91,11 +120,26 @@ var portInArgs = regexp.MustCompile(
 // mentionsPortInArgs reports whether the container's command line suggests that the container
 // listens on the port.
 func mentionsPortInArgs(container *corev1.Container, port string) bool {
+	return slices.Contains(portsInArgs(container, portInArgs), port)
+}
+
+// mayListenOn reports whether the container's ports or its command line suggest that it listens on
+// the port.
+func mayListenOn(container *corev1.Container, port string) bool {
+	return declaresPort(container, port) || mentionsPortInArgs(container, port)
+}
+
+// forwardsTo reports whether the container is a proxy for the port.
+func forwardsTo(container *corev1.Container, port string) bool {
+	return slices.Contains(portsInArgs(container, upstreamInArgs), port)
+}
+
+// portsInArgs returns what the only group of a pattern captures in the container's command line.
+func portsInArgs(container *corev1.Container, pattern *regexp.Regexp) []string {
+	var ports []string
 	commandLine := strings.Join(slices.Concat(container.Command, container.Args), " ")
-	for _, match := range portInArgs.FindAllStringSubmatch(commandLine, -1) {
-		if match[1] == port {
-			return true
-		}
+	for _, match := range pattern.FindAllStringSubmatch(commandLine, -1) {
+		ports = append(ports, match[1])
 	}
-	return false
+	return ports
 }

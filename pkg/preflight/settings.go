@@ -80,6 +80,8 @@ type Settings struct {
 	noImmediateTopology bool
 	// topologyOptional is --topology-optional.
 	topologyOptional bool
+	// host is the host of --http-endpoint. It is empty if the endpoint names only a port.
+	host string
 	// socket is --csi-address. It is empty if the address is unknown.
 	socket string
 	// deleteDelay is --delete-delay.
@@ -109,7 +111,7 @@ func settingsOf(opts *options.Options, identity driver.Identity) Settings {
 	mayHaveModify := capabilities.Modify || capabilitiesUnknown
 
 	env := &opts.Environment
-	_, port, _ := net.SplitHostPort(opts.HTTP.Endpoint()) // Without an endpoint, the port is empty.
+	host, port, _ := net.SplitHostPort(opts.HTTP.Endpoint()) // Without an endpoint, the port is empty.
 
 	return Settings{
 		Driver:              identity.Name,
@@ -142,6 +144,7 @@ func settingsOf(opts *options.Options, identity driver.Identity) Settings {
 
 		noImmediateTopology: !opts.Provisioning.ImmediateTopology,
 		topologyOptional:    opts.Provisioning.TopologyOptional,
+		host:                host,
 		socket:              opts.Connection.CSIAddress,
 		deleteDelay:         opts.Provisioning.DeleteDelay,
 		naming:              namingOf(opts.Provisioning.Settings),
