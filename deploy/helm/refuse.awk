@@ -1,12 +1,22 @@
 # Reads the lines of facts.tmpl for the settings, and for the manifests before and after the swap. Prints why the swap
 # would break the driver, and then exits with 1. A container is named "Kind/workload container".
 
+BEGIN {
+	endpointFlag = "--?(http-endpoint|metrics-address)"
+	localHost = "(0\\.0\\.0\\.0|127\\.0\\.0\\.1|localhost|\\[::1?\\]|\\$\\([A-Za-z_]+\\))"
+}
+
 function refuse(why) { print why; refused = 1 }
 
 # Whether an argument or a variable, given the argument before it, makes a program listen on the port.
 function listens(before, word) {
-	return word ~ ("(^|=)(0\\.0\\.0\\.0|127\\.0\\.0\\.1|localhost|\\[::\\]|\\$\\([A-Za-z_]+\\))?:" port "$") ||
-		tolower(before "=" word) ~ ("port=" port "$")
+	return word ~ ("(^|=)" localHost "?:" port "$") || tolower(before "=" word) ~ ("port=" port "$")
+}
+
+# Whether an argument or a variable of a container has a local address with this port, which may itself be a variable.
+function mentions(c, number) {
+	gsub(/[^A-Za-z0-9_]/, ".", number)
+	return words[c] ~ (localHost ":" number "([^0-9]|$)")
 }
 
 # The text of a line whose second and last field is quoted.
@@ -33,6 +43,11 @@ $1 == "word" {
 	if (word == "/csi-provisioner") startsSidecar[container] = 1
 	if (word ~ /csi-address/) callsDriver[container] = 1
 	if (!swapped && listens(before, word)) uses[container] = 1
+	if (!swapped) words[container] = words[container] " " word
+	if (!swapped && (word ~ "^" endpointFlag "=.*:" || before ~ "^" endpointFlag "$")) {
+		oldPort[container] = word
+		sub(/.*:/, "", oldPort[container])
+	}
 }
 $1 == "port" && $2 == "TCP" && !swapped {
 	if ($3 == port) uses[container] = 1
@@ -76,6 +91,14 @@ function checkAccount(w) {
 		refuse(w " is in the namespace " namespaceOf[w] ", but the settings name " setting["namespace"] ": correct them")
 }
 
+# A proxy such as kube-rbac-proxy would keep forwarding to the sidecar's old port, and no pod would fail.
+function checkProxies(c,    other) {
+	if (oldPort[c] == "" || oldPort[c] == port) return
+	for (other in words)
+		if (other != c && owner[other] == owner[c] && mentions(other, oldPort[c]))
+			refuse(c " would stop listening on port " oldPort[c] ", to which " other " connects: remove the port from the settings")
+}
+
 function checkPort(c,    w, other, wayOut) {
 	w = owner[c]
 	if (sidecars[w] > 1)
@@ -89,6 +112,7 @@ function checkPort(c,    w, other, wayOut) {
 	for (other in hostPort)
 		if (owner[other] != w && w in hostNetwork)
 			refuse(c " cannot listen on port " port ", which is a hostPort of " other wayOut)
+	checkProxies(c)
 	if (c in otherProbe)
 		refuse(c " has a probe on port " otherProbe[c] ": choose that port in the settings, or none")
 	if (w in hostNetwork && stopsFirst[w] && !(c in uses) && setting["portIsFreeOnNodes"] != "true")

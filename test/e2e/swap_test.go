@@ -60,6 +60,11 @@ var swapCases = []swapCase{
 	{chart: "two-words"},
 	{chart: "two-words", port: 8080, args: []string{"--http-endpoint", ":8080", "--timeout", "1m", "--http-endpoint=:8080"}},
 	{chart: "two-words", port: 9811, refused: "has a probe on port 8080"},
+	{chart: "proxy"},
+	{chart: "proxy", port: 8202, args: []string{"--http-endpoint=:8202"}},
+	{chart: "proxy", port: 9811, refused: "stop listening on port 8202, to which Deployment/controller provisioner-proxy connects"},
+	{chart: "proxy-by-variable", port: 9811, refused: "stop listening on port $(METRICS)"},
+	{chart: "proxy-of-driver", port: 9811, args: []string{"--http-endpoint=:9811"}},
 	{chart: "script", refused: `starts "sh"`},
 	{chart: "wrapper"},
 	{chart: "wrapper", port: 9811, refused: "holds the sidecar back: remove the port"},
@@ -174,6 +179,15 @@ func scrapedPorts(t *testing.T, pod *corev1.PodTemplateSpec) (ports []int32) {
 	return ports
 }
 
+// wantRefusal checks that a command fails for this reason, and prints no manifests.
+func wantRefusal(t *testing.T, ws *manual.Workstation, command, reason string) {
+	t.Helper()
+	code, output := ws.Try(command)
+	if wantOutput(t, output, reason); code == 0 || strings.Contains(output, "apiVersion") {
+		t.Errorf("exit code %d, want an error and no manifests", code)
+	}
+}
+
 // swapCharts runs a command that prints the swapped manifests for each of the cases.
 func swapCharts(t *testing.T, cases []swapCase, command func(*manual.Workstation) string) {
 	t.Helper()
@@ -183,13 +197,11 @@ func swapCharts(t *testing.T, cases []swapCase, command func(*manual.Workstation
 			t.Parallel()
 			ws := manual.NewWorkstation(t, w)
 			before := tc.prepare(t, ws)
-			code, after := ws.Try(command(ws))
 			if tc.refused != "" {
-				if wantOutput(t, after, tc.refused); code == 0 || strings.Contains(after, "apiVersion") {
-					t.Errorf("exit code %d, want an error and no manifests", code)
-				}
+				wantRefusal(t, ws, command(ws), tc.refused)
 				return
 			}
+			after := ws.Run(command(ws))
 			tc.compare(t, before, after)
 			ws.Write("swapped.yaml", after)
 			ws.Run("kubectl apply --server-side --dry-run=server -f swapped.yaml -n " + w.Namespace)
@@ -329,6 +341,20 @@ func TestSwapWithKustomize(t *testing.T) {
 		ws.Save(componentPage, "my-driver/kustomization.yaml")
 		ws.Run(ws.Command(componentPage, "kubectl apply -k"))
 	}, "kubectl apply -f MANIFESTS")
+}
+
+// kustomize cannot refuse a port that cuts off a proxy, so check has to report it.
+func TestCheckFindsTheProxyThatKustomizeCutOff(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	ws := manual.NewWorkstation(t, w)
+	ws.Values["NAME"] = "controller"
+	swapCase{chart: "proxy", port: 9811}.prepare(t, ws)
+	ws.Save(componentPage, "my-driver/kustomization.yaml")
+	ws.Run(ws.Command(componentPage, "kubectl apply -k") + " -n " + w.Namespace)
+
+	_, output := ws.Try(ws.Command(migrationPage, "kubectl csi-provisioner check deploy/"))
+	wantOutput(t, output, "container provisioner-proxy forwards to port 8202")
 }
 
 // installChart installs testdata/chart from a file with these values.
