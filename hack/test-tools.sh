@@ -22,12 +22,12 @@ from_debian() ( # PACKAGE OLDER_NAME
     { "${apt[@]}" download "$1" || "${apt[@]}" download "$2"; } && dpkg-deb --extract ./*.deb .
 )
 
-get() { # get PROGRAM ORIGIN PACKAGE...
+get() { # get PROGRAM[MAJOR_VERSION] ORIGIN PACKAGE...
   local program=$1
   shift
   [[ ! -x $out/$program ]] || return 0
   rm -rf "${work:?}"/*
-  if { "$@" && cp "$work/usr/bin/$program" "$out/" && "$out/$program" --help; } >"$work/log" 2>&1; then
+  if { "$@" && cp "$work/usr/bin/${program%[0-9]}" "$out/$program" && "$out/$program" --help; } >"$work/log" 2>&1; then
     echo "Installed bin/tools/$program."
   else
     rm -f "$out/$program"
@@ -37,6 +37,7 @@ get() { # get PROGRAM ORIGIN PACKAGE...
 }
 
 get helm from_conda_forge kubernetes-helm=4
+get helm3 from_conda_forge kubernetes-helm=3
 get shellcheck from_conda_forge shellcheck=0.11
 # The package of conda-forge contains only the Prometheus server.
 get promtool from_debian promtool prometheus

@@ -5,7 +5,16 @@ set -eu
 here=$(dirname "$0")
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-cat >"$dir/chart.yaml"
+
+# normalize prints the objects on standard input as kubectl reads them, each as a YAML document in JSON syntax.
+# kustomize has a parser of its own, which reads some files differently, and can drop objects without an error.
+normalize() {
+	# An empty patch changes nothing, whereas "annotate" can drop all annotations of an object if one has no value.
+	kubectl patch --local -f - --type=merge -p '{}' -o jsonpath='{"---\n"}{@}{"\n"}' >"$dir/read.yaml" || return
+	# kustomize would give such an annotation the text "null". The pattern skips the keys and values that precede it.
+	sed -E -e :next -e 's/("kind":"[^"]*","metadata":\{"annotations":\{("([^"\\]|\\.)*"[:,])*)null/\1""/' -e 't next' \
+		"$dir/read.yaml"
+}
 
 # facts prints a line for each fact of the objects in a file. It needs no cluster.
 facts() {
@@ -29,6 +38,7 @@ render() {
 }
 
 swap() {
+	normalize >"$dir/chart.yaml" || return
 	if [ ! -f "${1:-}" ]; then
 		echo "no settings file '${1:-}': name the file with the ConfigMap csi-provisioner-swap in --post-renderer-args" >&2
 		return 1
