@@ -13,7 +13,7 @@ func TestUnmountedPVCThatAnotherPodMounts(t *testing.T) {
 	const (
 		conditional = `no container of pod app mounts it, unlike those of pod task\. ` +
 			`If pod app is meant to write to this volume, a restart can lose that data\. Copy`
-		certain = "nothing is written to this volume"
+		certain = "no container of pod app mounts it, so this pod writes nothing to the volume"
 		pod     = "pod/app -n shop"
 	)
 	assistant := func(s *scene) { s.pod.Spec.Containers = containerWith("cache") }
@@ -33,7 +33,7 @@ func TestUnmountedPVCThatAnotherPodMounts(t *testing.T) {
 		"it is being deleted":   {steps: steps{assistant, succeeded, podDeleted(0, 0)}, explains: conditional},
 		"the pod is named":      {steps: steps{assistant, succeeded}, args: pod, explains: conditional},
 		"a tenant":              {steps: steps{assistant, succeeded}, args: pod + " --as=tenant", explains: conditional},
-		"it runs beside a pod":  {steps: steps{assistant, running}, args: pod, explains: "no container of pod app mounts it"},
+		"it runs beside a pod":  {steps: steps{assistant, running}, args: pod, explains: certain},
 		"it runs":               {steps: steps{assistant, running}, neverSays: "no container"},
 		"it had no such mount":  {steps: steps{assistant, task(corev1.PodSucceeded, "cache")}, explains: certain, neverSays: "task"},
 		"there is no other pod": {steps: steps{assistant}, explains: certain},

@@ -36,7 +36,8 @@ func (c *Cluster) OfUnmounted(claim *corev1.PersistentVolumeClaim) []Finding {
 	}
 
 	names := Enumerate(podNames, ", ")
-	risk := "so nothing is written to this volume, and a restart can lose the data that is meant for it"
+	// This says nothing about other pods, because one of another application may mount the PVC.
+	risk := "so this pod writes nothing to the volume, and a restart can lose the data that is meant for it"
 	hasMountedClaim := func(pod *corev1.Pod) bool {
 		return workload.HasEnded(pod) && !leavesUnmounted(pod, claim.Name)
 	}
