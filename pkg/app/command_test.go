@@ -147,7 +147,12 @@ func TestCompletion(t *testing.T) {
 // As a plugin of kubectl the program calls itself as the user does.
 func TestNameOfThePlugin(t *testing.T) {
 	t.Parallel()
-	for file, want := range map[string]string{"/csi-provisioner": "csi-provisioner", "/usr/bin/kubectl-csi_provisioner": "kubectl csi-provisioner"} {
+	for file, want := range map[string]string{
+		"/csi-provisioner":                 "csi-provisioner",
+		"/oci-csi-provisioner":             "oci-csi-provisioner",
+		"/usr/bin/kubectl-csi_provisioner": "kubectl csi-provisioner",
+		"/usr/bin/oc-csi_provisioner.exe":  "oc csi-provisioner",
+	} {
 		var stderr strings.Builder
 		p := program{args: []string{file, "explain", "--nosuch"}, stderr: &stderr, getenv: func(string) string { return "" }}
 		if code := p.main(); code != exitUsage || !strings.Contains(stderr.String(), "See "+want+" explain --help.") {
@@ -159,11 +164,13 @@ func TestNameOfThePlugin(t *testing.T) {
 // Without a command, the plugin would serve the cluster that kubectl points at.
 func TestThePluginStartsNoSidecar(t *testing.T) {
 	t.Parallel()
-	for _, args := range [][]string{nil, {"--kubeconfig=/some/cluster", "-v=2"}} {
-		var stdout strings.Builder
-		p := program{args: append([]string{"/usr/bin/kubectl-csi_provisioner"}, args...), stdout: &stdout, getenv: func(string) string { return "" }}
-		if code := p.main(); code != exitOK || !strings.Contains(stdout.String(), "Usage: kubectl csi-provisioner COMMAND") { // p.run is nil
-			t.Errorf("%q: exit %d, %s", args, code, &stdout)
+	for _, client := range []string{"kubectl", "oc"} {
+		for _, args := range [][]string{nil, {"--kubeconfig=/some/cluster", "-v=2"}} {
+			var stdout strings.Builder
+			p := program{args: append([]string{"/usr/bin/" + client + "-csi_provisioner"}, args...), stdout: &stdout, getenv: func(string) string { return "" }}
+			if code := p.main(); code != exitOK || !strings.Contains(stdout.String(), "Usage: "+client+" csi-provisioner COMMAND") { // p.run is nil
+				t.Errorf("%s %q: exit %d, %s", client, args, code, &stdout)
+			}
 		}
 	}
 }

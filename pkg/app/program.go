@@ -113,18 +113,22 @@ func (p *program) writeTerminationMessage(err error) {
 	}
 }
 
-// displayName returns the program's name as a user types it. For a file that is named like a kubectl
-// plugin, that is for example "kubectl csi-provisioner".
+// displayName returns the program's name as a user types it. For a file that is named like a plugin,
+// that is for example "kubectl csi-provisioner".
 func displayName(file string) string {
 	name := filepath.Base(file)
-	if plugin, ok := strings.CutPrefix(name, "kubectl-"); ok {
-		return "kubectl " + strings.ReplaceAll(strings.TrimSuffix(plugin, ".exe"), "_", "-")
+	if !isPlugin(file) {
+		return name
 	}
-	return name
+	client, plugin, _ := strings.Cut(strings.TrimSuffix(name, ".exe"), "-")
+	return client + " " + strings.ReplaceAll(plugin, "_", "-")
 }
 
-// isPlugin reports whether the program was called as a plugin of kubectl.
-func isPlugin(file string) bool { return strings.HasPrefix(displayName(file), "kubectl ") }
+// isPlugin reports whether the program was called as a plugin of kubectl, or of OpenShift's oc.
+func isPlugin(file string) bool {
+	name := filepath.Base(file)
+	return strings.HasPrefix(name, "kubectl-") || strings.HasPrefix(name, "oc-")
+}
 
 // invocation returns how a suggested command should call this program. Unless the program is a kubectl
 // plugin, the result keeps the file's directory, because that directory may not be in PATH.
