@@ -41,7 +41,6 @@ func NewCommand(o *options.Options) query.Command {
 func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	c.AdoptProcess()
 
-	c.Connection.Limits.QPS = -1
 	clients, err := query.ReadOnlyClients(ctx, c.Options)
 	if err != nil {
 		return nil, err
