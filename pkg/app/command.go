@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	cliflag "k8s.io/component-base/cli/flag"
 	"k8s.io/component-base/logs"
@@ -193,7 +194,14 @@ func writeCommandHelp(w io.Writer, command *cobra.Command, asPlugin bool) {
 	writeCommands(w, command)
 
 	var sections cliflag.NamedFlagSets
-	sections.FlagSet(command.Name()).AddFlagSet(command.NonInheritedFlags())
+	own := sections.FlagSet(command.Name())
+	command.NonInheritedFlags().VisitAll(func(flag *pflag.Flag) {
+		if flag.Annotations[query.ConnectionAnnotation] != nil {
+			sections.FlagSet("connection").AddFlag(flag)
+		} else {
+			own.AddFlag(flag)
+		}
+	})
 	writeSections(w, sections)
 
 	sidecarHelp := "--help"
@@ -242,8 +250,14 @@ func (p *program) runQuery(command query.Command) int {
 		var answer query.Answer
 		answer, err = command.Answer(ctx)
 		stopProgress()
+		timeout := context.Cause(ctx)
 		if answer != nil {
 			err = errors.Join(base.Print(p.stdout, answer), err)
+		}
+
+		// A read that has timed out may only say "deadline exceeded", or leave a gap in the answer.
+		if timeout != nil && !strings.Contains(fmt.Sprint(err), "--wait") {
+			p.printError(base.NewPage(), name, fmt.Errorf("warning: %w, so the answer may be incomplete", timeout))
 		}
 	}
 

@@ -1,16 +1,19 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	_ "k8s.io/client-go/plugin/pkg/client/auth" // auth-provider in a kubeconfig, as in kubectl
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
@@ -26,10 +29,14 @@ type Address struct {
 	Context string
 	// As is the user to impersonate, if any.
 	As string
+	// Overrides has kubectl's other connection flags, such as --server and --token.
+	Overrides clientcmd.ConfigOverrides
+	// KubeconfigIsOptional means that it is no error if the only kubeconfig doesn't exist.
+	KubeconfigIsOptional bool
 }
 
 // RESTConfig returns the client configuration. It uses the kubeconfig if there is one, otherwise
-// Master alone, and otherwise the pod's service account. It reads files, but sends no request.
+// the server's URL alone, and otherwise the pod's service account. It reads files, but sends no request.
 // NewClients sets the rate limits and the user agent on copies of the result.
 func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 	if simulation := host.Simulated(ctx); simulation != nil { // Tests can simulate the API server.
@@ -40,7 +47,11 @@ func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 	if path == "" && from.Context != "" {
 		return nil, fmt.Errorf("context %q: there is no kubeconfig, set --kubeconfig", from.Context)
 	}
-	if path == "" && from.Master == "" {
+	if path == "" && from.server() == "" {
+		if !reflect.ValueOf(from.Overrides).IsZero() {
+			// The in-cluster configuration would ignore the flags, and act as the service account.
+			return nil, errors.New("there is no kubeconfig for the connection flags: set --kubeconfig or --server")
+		}
 		config, err := rest.InClusterConfig()
 		if err != nil {
 			return nil, fmt.Errorf("in-cluster configuration (no --kubeconfig, --master or KUBECONFIG is set): %w", err)
@@ -52,13 +63,37 @@ func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
 	config, err := kubeconfig.ClientConfig()
 	switch {
 	case err == nil:
+		moveCredentialsOutOfURL(config)
 		return config, nil
 	case path == "":
-		return nil, fmt.Errorf("configuration from --master %q: %w", from.Master, err)
+		return nil, fmt.Errorf("configuration for the server %q: %w", WithoutCredentials(from.server()), err)
 	case clientcmd.IsEmptyConfig(err):
 		return nil, fmt.Errorf("kubeconfig %q: it does not exist or is empty: %w", path, err)
 	}
 	return nil, fmt.Errorf("kubeconfig %q: %w", path, err)
+}
+
+// moveCredentialsOutOfURL turns a user and password in the server's URL into basic authentication,
+// because client-go logs the URL. The requests stay the same: net/http would send these in place of a token.
+func moveCredentialsOutOfURL(config *rest.Config) {
+	server, _, err := rest.DefaultServerUrlFor(config)
+	if err != nil || server.User.Username() == "" {
+		return // NewClients reports an invalid URL.
+	}
+	config.Host = WithoutCredentials(config.Host)
+	config.Username = server.User.Username()
+	config.Password, _ = server.User.Password()
+	config.BearerToken, config.BearerTokenFile = "", ""
+}
+
+// urlSecrets matches the parts of a URL that can hold a password or a token: the user information
+// and the query. Its group is the scheme before the user information, which is to be kept.
+var urlSecrets = regexp.MustCompile(`^(\w+://)?[^/?]*@|\?.*`)
+
+// WithoutCredentials returns the URL of a server or a proxy in a form that may be printed. It leads to
+// the same place, because client-go doesn't send the query.
+func WithoutCredentials(url string) string {
+	return urlSecrets.ReplaceAllString(url, "$1")
 }
 
 // Namespace returns the namespace of the kubeconfig's context, or "default" if that has none or
@@ -85,15 +120,19 @@ func (a Address) kubeconfig(ctx context.Context) (clientcmd.ClientConfig, string
 			klog.FromContext(ctx).Info("Kubeconfig is not complete", "reason", err.Error())
 		},
 	}
-	if len(a.Kubeconfigs) == 1 {
+	if len(a.Kubeconfigs) == 1 && !a.KubeconfigIsOptional {
 		rules.ExplicitPath = a.Kubeconfigs[0] // This makes a missing file an error.
 	}
-	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{
-		CurrentContext: a.Context,
-		ClusterInfo:    clientcmdapi.Cluster{Server: a.Master},
-		AuthInfo:       clientcmdapi.AuthInfo{Impersonate: a.As},
-	}), strings.Join(a.Kubeconfigs, string(filepath.ListSeparator))
+	overrides := a.Overrides
+	overrides.CurrentContext = a.Context
+	overrides.ClusterInfo.Server = a.server()
+	overrides.AuthInfo.Impersonate = a.As
+	return clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &overrides),
+		strings.Join(a.Kubeconfigs, string(filepath.ListSeparator))
 }
+
+// server returns the URL from --master or --server, if there is one.
+func (a Address) server() string { return cmp.Or(a.Master, a.Overrides.ClusterInfo.Server) }
 
 // Limits are the rate limits of one client.
 type Limits struct {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
+	"k8s.io/client-go/tools/clientcmd"
 	cliflag "k8s.io/component-base/cli/flag"
 	logsapi "k8s.io/component-base/logs/api/v1"
 	_ "k8s.io/component-base/logs/json/register" // Enables --logging-format=json.
@@ -42,6 +43,9 @@ type Options struct {
 	AsGroups []string
 	// RequestTimeout is kubectl's --request-timeout. Only the diagnostic commands have this flag.
 	RequestTimeout time.Duration
+	// Overrides has kubectl's other connection flags, such as --server and --token. Only the diagnostic
+	// commands have these.
+	Overrides clientcmd.ConfigOverrides
 }
 
 // Group is a set of related options. Each group is one section of the help.
@@ -109,14 +113,19 @@ func (o *Options) Sections() cliflag.NamedFlagSets {
 	return sections
 }
 
-// Given returns the flags that the command line sets, sorted, with their values.
+// Given returns the flags that the command line sets, sorted, with their values but no credentials.
 func (o *Options) Given() []string {
 	var given []string
 	for _, set := range o.Flags.sets {
 		set.VisitAll(func(f *pflag.Flag) {
-			if f.Changed {
-				given = append(given, "--"+f.Name+"="+f.Value.String())
+			if !f.Changed {
+				return
 			}
+			value := f.Value.String()
+			if f.Name == "master" {
+				value = cluster.WithoutCredentials(value)
+			}
+			given = append(given, "--"+f.Name+"="+value)
 		})
 	}
 	slices.Sort(given)

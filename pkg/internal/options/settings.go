@@ -129,6 +129,9 @@ func (o *Options) Address() cluster.Address {
 	c := &o.Connection
 	env := &o.Environment
 	a := cluster.Address{Master: c.Master, Context: c.Context, As: c.As}
+	a.Overrides = o.Overrides
+	// As in kubectl, --server uses the default kubeconfig if there is one, and also works without it.
+	a.KubeconfigIsOptional = o.Overrides.ClusterInfo.Server != "" && c.Kubeconfig == ""
 	switch {
 	case env.Kubeconfig != "" && (c.Kubeconfig == "" || !c.AsKubectl):
 		// In the sidecar, the KUBECONFIG variable overrides --kubeconfig. The diagnostic commands set

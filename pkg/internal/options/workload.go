@@ -111,6 +111,7 @@ func (o *Options) ConnectAs(caller *Options) {
 
 	o.AsGroups = caller.AsGroups
 	o.RequestTimeout = caller.RequestTimeout
+	o.Overrides = caller.Overrides
 
 	o.Environment.Kubeconfig = caller.Environment.Kubeconfig
 	o.Environment.Home = caller.Environment.Home
@@ -138,9 +139,9 @@ func (o *Options) copyGiven(to *pflag.FlagSet) error {
 }
 
 // AdoptCluster points o at the cluster that a sidecar with these arguments serves, unless the user
-// has selected one with --kubeconfig or --master.
+// has selected one with --kubeconfig, --master or --server.
 func (o *Options) AdoptCluster(args []string) {
-	if o.IsSet("kubeconfig") || o.IsSet("master") {
+	if o.IsSet("kubeconfig") || o.IsSet("master") || o.Overrides.ClusterInfo.Server != "" {
 		return
 	}
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)

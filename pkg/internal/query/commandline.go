@@ -7,6 +7,10 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/spf13/pflag"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
@@ -21,10 +25,6 @@ type connectionFlags struct {
 	plugin  string
 	kubectl string
 }
-
-// urlSecrets matches the parts of a URL that can hold a password or a token: the user information
-// and the query. Its group is the scheme before the user information, which is to be kept.
-var urlSecrets = regexp.MustCompile(`^(\w+://)?[^/?]*@|\?.*`)
 
 // givenConnection returns the connection flags that the user gave.
 func (o *Base) givenConnection() connectionFlags {
@@ -48,13 +48,34 @@ func (o *Base) givenConnection() connectionFlags {
 	if o.RequestTimeout != 0 {
 		flags = append(flags, formatFlag("request-timeout", o.RequestTimeout.String()))
 	}
+	for _, flag := range o.overrideFlags {
+		if flag.Value.String() != flag.DefValue {
+			flags = append(flags, formatFlag(flag.Name, repeatableValue(flag)))
+		}
+	}
 
 	common := strings.Join(flags, "")
-	server := urlSecrets.ReplaceAllString(o.Connection.Master, "$1")
+	server := cluster.WithoutCredentials(o.Connection.Master)
 	return connectionFlags{
 		plugin:  common + formatFlag("master", server),
 		kubectl: common + formatFlag("server", server),
 	}
+}
+
+// repeatableValue returns the value that one of client-go's flags gets in a suggested command.
+func repeatableValue(flag *pflag.Flag) string {
+	value := flag.Value.String()
+	switch flag.Name {
+	case clientcmd.FlagBearerToken, clientcmd.FlagPassword:
+		// The server rejects this placeholder. Without the flag, the command would fall back to the
+		// credentials of the current context, and send those to a server that they may not be meant for.
+		return "YOUR_" + strings.ToUpper(flag.Name)
+	case clientcmd.FlagAPIServer, clientcmd.FlagProxyURL:
+		return cluster.WithoutCredentials(value)
+	case clientcmd.FlagCAFile, clientcmd.FlagCertFile, clientcmd.FlagKeyFile:
+		return filepath.ToSlash(value)
+	}
+	return value
 }
 
 // formatFlag returns " --name=value" with the value quoted for a shell, or "" if the value is empty.
@@ -63,13 +84,6 @@ func formatFlag(name, value string) string {
 		return ""
 	}
 	return " --" + name + "=" + hint.Word(value)
-}
-
-// SameCluster returns the connection flags that the user gave, each preceded by a space.
-//
-// Deprecated: Mark the command with package hint. Print then adds these flags.
-func (o *Base) SameCluster() string {
-	return o.givenConnection().plugin
 }
 
 // simpleCommand matches the text between two operators of the shell, such as a pipe or a

@@ -6,8 +6,8 @@
 // # The ordinary path
 //
 //  1. query.go defines Command and Base, with the shared flags, their validation and logging.
-//  2. clients.go builds the API clients.
-//  3. progress.go tells the user that a slow command is still reading.
+//  2. connection.go adds kubectl's connection flags, and clients.go builds the API clients.
+//  3. progress.go tells the user what a slow command is reading.
 //  4. output.go prints the Answer as a table, JSON or YAML.
 //
 // # Text for people

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"k8s.io/client-go/tools/clientcmd"
 	logsapi "k8s.io/component-base/logs/api/v1"
 	"k8s.io/klog/v2"
 
@@ -69,6 +68,8 @@ type Base struct {
 	// Completions provide shell completion. The key is the name of a flag, or Arguments.
 	Completions map[string]Completion
 
+	// overrideFlags are those of Own that client-go defines, such as --server and --token.
+	overrideFlags []*pflag.Flag
 	// connectionBeforeAdoption has the user's connection flags, which AdoptProcess saves before it
 	// replaces Options.
 	connectionBeforeAdoption connectionFlags
@@ -97,24 +98,9 @@ func (o *Base) Shared() *Base {
 func (o *Base) AddShared() {
 	o.Own.StringVarP(&o.Output, "output", "o", OutputTable,
 		"Output format. One of: "+strings.Join(o.outputFormats(), ", ")+". The wide table has all details.")
-	o.Own.StringVar(&o.Connection.Context, "context", "",
-		"`Name` of the kubeconfig context to use. Defaults to the current context.")
-	o.Own.StringVar(&o.Connection.As, "as", "",
-		"`User` to impersonate, as in kubectl.")
-	o.Own.StringArrayVar(&o.AsGroups, "as-group", nil,
-		"`Group` to impersonate, as in kubectl. May be repeated.")
-	o.Own.Func("request-timeout",
-		"Timeout of each request to the API server, as a `duration` or in seconds. Defaults to 0, which means none.",
-		o.setRequestTimeout)
 	o.Own.DurationVar(&o.Wait, "wait", o.Wait,
-		"Timeout of the command. It waits at most 5s for the driver.")
-}
-
-// setRequestTimeout parses the value of --request-timeout as kubectl does.
-func (o *Base) setRequestTimeout(value string) error {
-	var err error
-	o.RequestTimeout, err = clientcmd.ParseTimeout(value)
-	return err
+		"Timeout of the command, including a login. It waits at most 5s for the driver.")
+	o.addConnectionFlags()
 }
 
 // AddDriver adds --driver, which names a driver whose socket cannot be reached.
@@ -138,9 +124,7 @@ func (o *Base) ValidateShared(findings *options.Findings) {
 	}
 
 	findings.Positive("wait", o.Wait)
-	if o.RequestTimeout < 0 {
-		findings.Errorf("--request-timeout must not be negative, got %s", o.RequestTimeout)
-	}
+	o.validateConnection(findings)
 
 	if o.Own.Changed("capabilities") && o.Driver == "" {
 		findings.Errorf("--capabilities needs --driver")
