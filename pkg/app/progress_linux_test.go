@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	progressLine = "Still reading..."
+	progressLine = "0.0 MB received, waiting for "
 	// pastProgressDelay leaves time for a progress line that must not come.
 	pastProgressDelay = 3 * time.Second
 )
@@ -142,7 +142,7 @@ func (c *slowCommand) finish() string {
 
 func TestProgressLineIsRemovedBeforeOtherOutput(t *testing.T) {
 	t.Parallel()
-	const removed = progressLine + "\r                \r"
+	const removed = "(" + progressLine + "[\\w, ]+\r +\r)+"
 	login := clientcmdapi.AuthInfo{Exec: &clientcmdapi.ExecConfig{
 		APIVersion: "client.authentication.k8s.io/v1", InteractiveMode: clientcmdapi.NeverExecInteractiveMode,
 		Command: "sh", Args: []string{"-c", fmt.Sprintf(`printf 'Password: ' >&2; sleep %.0f; echo accepted >&2
@@ -166,8 +166,8 @@ func TestProgressLineIsRemovedBeforeOtherOutput(t *testing.T) {
 			await.Until(t, "the progress line is shown", func() bool { return strings.Contains(c.printed(), progressLine) })
 
 			output := c.finish()
-			if !regexp.MustCompile("^"+tc.want).MatchString(output) || strings.Count(output, progressLine) != 1 {
-				t.Errorf("got %q, want one progress line and %q", output, tc.want)
+			if !regexp.MustCompile("^" + tc.want).MatchString(output) {
+				t.Errorf("got %q, want %q", output, tc.want)
 			}
 		})
 	}

@@ -44,6 +44,9 @@ type ClientConfig struct {
 	Pings Pings
 	// NoStreamingLists is copied to Clients.NoStreamingLists.
 	NoStreamingLists bool
+	// AroundLogin, if set, wraps the transport outside client-go's authentication, whereas the
+	// wrappers of a rest.Config see a request only after a credential plugin has run.
+	AroundLogin transport.WrapperFunc
 }
 
 // Clients has a client for each purpose, with its own rate limiter. They are safe for concurrent use.
@@ -222,7 +225,11 @@ func newHTTPClient(cfg *rest.Config, settings ClientConfig, batcher *readbatch.B
 	}
 	c.Dial = batcher.Dial(c.Dial)
 	c.Wrap(batcher.Wrap)
-	return rest.HTTPClientFor(c)
+	client, err := rest.HTTPClientFor(c)
+	if err == nil && settings.AroundLogin != nil {
+		client.Transport = settings.AroundLogin(client.Transport)
+	}
+	return client, err
 }
 
 // withServerClock returns a copy of the client whose responses set the clock.

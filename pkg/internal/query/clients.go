@@ -28,7 +28,7 @@ func Clients(ctx context.Context, o *options.Options) (*cluster.Clients, error) 
 
 // ReadOnlyClients returns clients that cannot change the cluster.
 func ReadOnlyClients(ctx context.Context, o *options.Options) (*cluster.Clients, error) {
-	return newClients(ctx, o, func(next http.RoundTripper) http.RoundTripper { return readOnly{next: next} })
+	return newClients(ctx, o, readOnly)
 }
 
 // newClients returns the clients of a command. wrap may be nil.
@@ -46,33 +46,42 @@ func newClients(ctx context.Context, o *options.Options, wrap transport.WrapperF
 		config.Impersonate.Groups = o.AsGroups
 	}
 
-	return cluster.NewClients(config, cluster.ClientConfig{
+	settings := cluster.ClientConfig{
 		Version: o.Version,
 		// --kube-api-qps and --node-deployment describe the sidecar. A command sends a limited number of
 		// requests, and a rate limit would only make its user wait, or a rescue miss its deadline.
 		Provisioning:     cluster.Limits{QPS: -1},
 		Pings:            o.Environment.Pings,
 		NoStreamingLists: o.Environment.NoStreamingLists,
-	})
+	}
+	if p, ok := ctx.Value(progressKey{}).(*progress); ok {
+		config.Wrap(p.afterLogin)
+		settings.AroundLogin = p.aroundLogin
+	}
+	return cluster.NewClients(config, settings)
 }
 
-// readOnly is a transport that refuses all requests except for reads, dry runs and reviews.
-type readOnly struct {
+// readOnly returns a transport that refuses all requests except for reads, dry runs and reviews.
+func readOnly(next http.RoundTripper) http.RoundTripper {
+	return &wrapper{next: next, send: func(request *http.Request) (*http.Response, error) {
+		isRead := request.Method == http.MethodGet
+		isDryRun := request.URL.Query().Get("dryRun") == "All"
+		isReview := slices.Contains(reviewResources, path.Base(request.URL.Path))
+		if isRead || isDryRun || isReview {
+			return next.RoundTrip(request)
+		}
+		return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)
+	}}
+}
+
+// wrapper is a transport that sends requests with a function, which passes them on to next.
+type wrapper struct {
 	next http.RoundTripper
+	send func(*http.Request) (*http.Response, error)
 }
 
 // RoundTrip implements http.RoundTripper.
-func (r readOnly) RoundTrip(request *http.Request) (*http.Response, error) {
-	isRead := request.Method == http.MethodGet
-	isDryRun := request.URL.Query().Get("dryRun") == "All"
-	isReview := slices.Contains(reviewResources, path.Base(request.URL.Path))
-	if isRead || isDryRun || isReview {
-		return r.next.RoundTrip(request)
-	}
-	return nil, fmt.Errorf("%s %s: this command only reads", request.Method, request.URL.Path)
-}
+func (w *wrapper) RoundTrip(request *http.Request) (*http.Response, error) { return w.send(request) }
 
 // WrappedRoundTripper implements k8s.io/apimachinery/pkg/util/net.RoundTripperWrapper.
-func (r readOnly) WrappedRoundTripper() http.RoundTripper {
-	return r.next
-}
+func (w *wrapper) WrappedRoundTripper() http.RoundTripper { return w.next }

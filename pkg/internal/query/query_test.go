@@ -4,15 +4,12 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 )
 
 func TestCommandsOnlyRead(t *testing.T) {
@@ -20,7 +17,7 @@ func TestCommandsOnlyRead(t *testing.T) {
 	var seen []string
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = append(seen, r.Method) }))
 	defer server.Close()
-	client := &http.Client{Transport: readOnly{http.DefaultTransport}}
+	client := &http.Client{Transport: readOnly(http.DefaultTransport)}
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		request, err := http.NewRequestWithContext(t.Context(), method, server.URL, nil)
 		if err != nil {
@@ -72,7 +69,7 @@ func TestClientsSendRequestsConcurrently(t *testing.T) {
 			server.StartTLS()
 			defer server.Close()
 
-			o := withFlags(t, "--kubeconfig="+kubeconfigOf(t, server), "--kube-api-qps=0.001", "--kube-api-burst=1")
+			o := withFlags(t, "--server="+server.URL, "--insecure-skip-tls-verify", "--kube-api-qps=0.001", "--kube-api-burst=1")
 			clients, err := Clients(t.Context(), o.Options)
 			if err != nil {
 				t.Fatal(err)
@@ -89,20 +86,4 @@ func TestClientsSendRequestsConcurrently(t *testing.T) {
 			}
 		})
 	}
-}
-
-// kubeconfigOf writes a kubeconfig whose current context has the server, and a token.
-func kubeconfigOf(t *testing.T, server *httptest.Server) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "kubeconfig")
-	err := clientcmd.WriteToFile(clientcmdapi.Config{
-		Clusters:       map[string]*clientcmdapi.Cluster{"c": {Server: server.URL, InsecureSkipTLSVerify: true}},
-		AuthInfos:      map[string]*clientcmdapi.AuthInfo{"u": {Token: "stored"}, "other": {Token: "other"}},
-		Contexts:       map[string]*clientcmdapi.Context{"c": {Cluster: "c", AuthInfo: "u"}},
-		CurrentContext: "c",
-	}, path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
