@@ -44,6 +44,7 @@
 //   - pending.go finds the claims that are not Bound, and the PVs of earlier claims of their names.
 //   - history.go returns the versions of the caches, for the records of operations.
 //   - pvofclaim.go finds a PV by its claim, and drivernodes.go lists the nodes that run the driver.
+//   - preload.go fills a cache from a list that a command has already read.
 //
 // # Saving memory
 //

@@ -35,6 +35,8 @@ type Config struct {
 // for the topology keys in its CSINode. The methods may be called concurrently, even before Run.
 type Index struct {
 	cfg Config
+	// csiNodesPreloaded means that Run doesn't read the CSINodes; see PreloadCSINodes.
+	csiNodesPreloaded bool
 	// newKeys tells the watch of Nodes to start over, because it must keep the labels of more keys.
 	newKeys chan struct{}
 	// liveReads merges concurrent calls of Live for the same node.

@@ -3,6 +3,7 @@ package segments
 import (
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -38,9 +39,22 @@ func (x *Index) Run(ctx context.Context) {
 		x.listerWatcher("csinodes", x.cfg.Client.StorageV1().CSINodes(), x.cfg.Client),
 		&storagev1.CSINode{}, x.csiNodeStore(), cache.ReflectorOptions{Logger: &logger, Name: "csinodes"})
 	var running sync.WaitGroup
-	running.Go(func() { loop.RunUntil(ctx, reflector.RunWithContext) })
+	if !x.csiNodesPreloaded {
+		running.Go(func() { loop.RunUntil(ctx, reflector.RunWithContext) })
+	}
 	running.Go(func() { loop.RunUntil(ctx, x.watchNodes) })
 	running.Wait()
+}
+
+// PreloadCSINodes takes the place of the list and the watch of CSINodes, for a command that has just
+// listed them. Call it before Run.
+func (x *Index) PreloadCSINodes(csiNodes iter.Seq[*storagev1.CSINode]) error {
+	var list []any
+	for csiNode := range csiNodes {
+		list = append(list, csiNode)
+	}
+	x.csiNodesPreloaded = true
+	return x.csiNodeStore().Replace(list, "")
 }
 
 // watchNodes watches Nodes. It keeps only the labels that are topology keys of the driver, or that a
@@ -151,6 +165,9 @@ func (x *Index) listerWatcher[L runtime.Object](resource string, client reader[L
 		},
 		WatchFuncWithContext: func(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 			w, err := client.Watch(ctx, options)
+			if err != nil && ctx.Err() != nil {
+				return watch.NewEmptyWatch(), nil //nolint:nilerr // The reflector would log its own end as a failure.
+			}
 			record(err)
 			outage.Await(ctx, err, client.List, record)
 			return w, err
