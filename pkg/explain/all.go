@@ -49,9 +49,10 @@ func (o waitingObject) sortKey() string {
 
 // explainAll explains the oldest PVCs and PersistentVolumes that wait, one driver after the other.
 func (inv *invocation) explainAll(ctx context.Context) (query.Answer, error) {
-	if err := inv.listStorage(ctx); err != nil {
+	if err := inv.listClusterAndStorage(ctx); err != nil {
 		return nil, err
 	}
+	inv.readAhead()
 	claims, err := inv.related.Claims()
 	if err != nil {
 		return nil, err
@@ -79,7 +80,9 @@ func (inv *invocation) explainAll(ctx context.Context) (query.Answer, error) {
 	for _, object := range inv.filterAndSort(chosen) {
 		byDriver[object.driver] = append(byDriver[object.driver], object)
 	}
-	for _, driverName := range slices.Sorted(maps.Keys(byDriver)) {
+	driverNames := slices.Sorted(maps.Keys(byDriver))
+	inv.searchLeaders(ctx, driverNames...)
+	for _, driverName := range driverNames {
 		if err := inv.explainObjectsOfDriver(ctx, driverName, byDriver[driverName], &list); err != nil {
 			return nil, err
 		}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -44,9 +43,10 @@ func (inv *invocation) explainApplication(ctx context.Context) (query.Answer, er
 	if err != nil {
 		return nil, err
 	}
-	app, err := readApplication(ctx, inv.api.Caches, namespace, inv.app)
+	pods := waits.Pods{}
+	app, err := readApplication(ctx, inv.api.Caches, namespace, inv.app, pods.Add)
 	if err == nil {
-		return inv.explainClaimOf(ctx, app)
+		return inv.explainClaimOf(ctx, app, pods)
 	}
 
 	err = fmt.Errorf("%s %s/%s: %w", inv.app.Kind, namespace, inv.app.Name, err)
@@ -68,10 +68,14 @@ func (inv *invocation) applicationNamespace(ctx context.Context) (string, error)
 }
 
 // explainClaimOf chooses one PVC of the application and explains it as if the user had named it. A
-// note lists the application's other PVCs.
-func (inv *invocation) explainClaimOf(ctx context.Context, app waits.Application) (query.Answer, error) {
+// note lists the application's other PVCs. pods are those of its whole namespace.
+func (inv *invocation) explainClaimOf(
+	ctx context.Context, app waits.Application, pods waits.Pods,
+) (query.Answer, error) {
 	inv.namespace = app.Object.GetNamespace()
-	inv.related = follow.New(ctx, inv.api.Caches, inv.namespace)
+	inv.followNamespace(ctx)
+	inv.related.Pods = waits.Known(pods, nil)
+	inv.related.TroubledPods = inv.related.Pods
 	inv.related.Now = inv.clock.Now()
 	inv.related.AskAbout(app)
 
@@ -81,9 +85,10 @@ func (inv *invocation) explainClaimOf(ctx context.Context, app waits.Application
 	}
 
 	// A user who may not list PersistentVolumes still gets a limited answer.
-	if err := inv.listStorage(ctx); err != nil && !apierrors.IsForbidden(err) {
+	if err := inv.listClusterAndStorage(ctx); err != nil && !apierrors.IsForbidden(err) {
 		return nil, err
 	}
+	inv.readAhead()
 	inv.claimName = inv.related.Choose(app)
 	answer, err := inv.explainNamedObject(ctx)
 	if len(claimNames) == 1 {
@@ -126,13 +131,14 @@ func (inv *invocation) reportWithoutClaims(app waits.Application) reportJSON {
 }
 
 // readApplication reads a pod or workload together with its pods. It returns ErrNoObject if the pod
-// or workload doesn't exist.
+// or workload doesn't exist. It calls onPod with each pod of the namespace.
 func readApplication(
-	ctx context.Context, client kubernetes.Interface, namespace string, ref workload.Ref,
+	ctx context.Context, client kubernetes.Interface, namespace string, ref workload.Ref, onPod func(*corev1.Pod),
 ) (waits.Application, error) {
 	var app waits.Application
-	pods := client.CoreV1().Pods(namespace)
-	err := locate.Each(ctx, locate.Query{Resource: "pods"}, pods.List, func(pod *corev1.Pod) {
+	list := client.CoreV1().Pods(namespace).List
+	err := locate.Each(ctx, locate.Query{Resource: "pods"}, list, func(pod *corev1.Pod) {
+		onPod(pod)
 		if slices.Contains(podAndOwnerRefs(pod), ref) {
 			app.Pods = append(app.Pods, pod.DeepCopy())
 		}
@@ -144,7 +150,11 @@ func readApplication(
 	apps := client.AppsV1()
 	switch ref.Kind {
 	case workload.Pod:
-		app.Object, err = pods.Get(ctx, ref.Name, metav1.GetOptions{})
+		i := slices.IndexFunc(app.Pods, func(pod *corev1.Pod) bool { return pod.Name == ref.Name })
+		if i < 0 {
+			return app, ErrNoObject
+		}
+		app.Object = app.Pods[i]
 	case workload.Deployment:
 		app.Object, err = apps.Deployments(namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	case workload.StatefulSet:

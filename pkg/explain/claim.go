@@ -67,6 +67,9 @@ func (x *Explainer) findClaim(ctx context.Context, key types.NamespacedName) (*c
 	if claim := x.allClaims[key]; claim != nil {
 		return claim, nil
 	}
+	if x.named != nil && x.named.key == key {
+		return x.named.claim, x.named.err
+	}
 
 	claim, err := x.Reader.Client.CoreV1().PersistentVolumeClaims(key.Namespace).Get(ctx, key.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {

@@ -1,7 +1,7 @@
 // Package explain reports what the controllers would do now for a claim (PVC) or a
 // PersistentVolume, and why. It implements the command explain. It runs the checks of the
-// controllers and writes nothing. Reading and deciding alternate, because pods, nodes and events
-// are listed only when a decision needs them.
+// controllers and writes nothing. Reading and deciding alternate, because nodes, events and other
+// objects are listed only when a decision needs them.
 //
 // The code uses these terms:
 //
@@ -24,7 +24,8 @@
 //  2. invocation.go connects to the cluster, and runs the steps below.
 //  3. finddriver.go identifies the CSI driver of the object.
 //  4. findsidecar.go finds that driver's sidecar and its arguments.
-//  5. driverview.go fills the caches that the sidecar has, and creates an Explainer (explainer.go).
+//  5. driverview.go fills the caches that the sidecar has from the lists of reads.go, and creates an
+//     Explainer (explainer.go).
 //  6. claim.go builds an Explanation (explanation.go) and its list of checks (checks.go).
 //  7. claim_new.go checks whether the claim needs a volume, and plans the request.
 //  8. claim_wait.go adds why the claim is waiting, from its pods and its events (events.go).

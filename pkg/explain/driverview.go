@@ -9,10 +9,12 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
@@ -44,11 +46,20 @@ func (inv *invocation) openDriverView(ctx context.Context, driverName string) (*
 	publishesCapacity := opts.Capacity.Enabled
 	opts.Capacity.Enabled = false // Capacity tracking would need further caches.
 
+	// The downloads come after the search, whose access reviews could time out beside them.
+	if inv.pvName == "" {
+		// A user with the driver's identity gets no limited answer, and the caches name all missing permissions.
+		err := inv.listCluster(ctx)
+		if err != nil && (inv.identity == nil || !apierr.Denied(err)) {
+			return nil, err
+		}
+	}
+
 	// The report shows only capabilities that are known, and never the assumed ones.
 	identity := ptr.Deref(inv.identity, driver.Identity{Name: driverName})
 	baseReport := newReport(identity, opts.NodeName())
 	if inv.identity == nil {
-		assumed, err := inv.assumeIdentity(ctx, driverName)
+		assumed, err := inv.assumeIdentity(driverName)
 		if err != nil {
 			return nil, err
 		}
@@ -67,7 +78,11 @@ func (inv *invocation) openDriverView(ctx context.Context, driverName string) (*
 	explainer.Surroundings = sidecar.surroundings
 	explainer.publishesCapacity = publishesCapacity
 
+	if err := inv.preload(sidecarCaches); err != nil {
+		return nil, err
+	}
 	stopCaches := startCaches(ctx, sidecarCaches)
+	inv.readAhead()
 	if err := waitForCaches(ctx, sidecarCaches.Informers); err != nil {
 		stopCaches()
 		return nil, err
@@ -79,9 +94,11 @@ func (inv *invocation) openDriverView(ctx context.Context, driverName string) (*
 func (inv *invocation) newCaches(
 	ctx context.Context, opts *options.Options, identity driver.Identity,
 ) (*caches.Caches, error) {
-	// The caches would wait for an API server that cannot be reached, without naming the cause.
-	if err := inv.api.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
-		return nil, fmt.Errorf("contact the API server: %w", err)
+	if inv.shared == nil {
+		// The caches would wait for an API server that cannot be reached, without naming the cause.
+		if err := inv.api.Core.Discovery().RESTClient().Get().AbsPath("/api").Do(ctx).Error(); err != nil {
+			return nil, fmt.Errorf("contact the API server: %w", err)
+		}
 	}
 
 	if opts.Node.Enabled && inv.connection == nil {
@@ -151,6 +168,7 @@ func (inv *invocation) newExplainer(opts *options.Options, sidecarCaches *caches
 		maxCreatesPerSource:     opts.Work.MaxCreatesPerSource,
 		callerDescribesDeletion: true,
 		related:                 inv.related,
+		named:                   inv.named,
 		allClaims:               inv.allClaims,
 	}, nil
 }
@@ -170,11 +188,15 @@ func (inv *invocation) newOwnership(opts *options.Options, reader *lookup.Reader
 	return opts.Ownership(reader, capacity, nil)
 }
 
-// readSecretMetadata returns nil if the Secret exists. It never reads the Secret's contents.
+// readSecretMetadata returns nil if the Secret exists. It never reads the Secret's contents,
+// and asks only once for a Secret that many PVCs share.
 func (inv *invocation) readSecretMetadata(ctx context.Context, namespace, name string) error {
-	secrets := inv.api.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
-	_, err := secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
-	return err
+	key := types.NamespacedName{Namespace: namespace, Name: name}
+	if _, isRead := inv.secretErrs[key]; !isRead {
+		secrets := inv.api.Metadata.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
+		_, inv.secretErrs[key] = secrets.Namespace(namespace).Get(ctx, name, metav1.GetOptions{})
+	}
+	return inv.secretErrs[key]
 }
 
 // knownSegments returns the topology segments of the driver's nodes. They are not known in node

@@ -61,16 +61,21 @@ func (x *Explainer) mayBeOutdated(ctx context.Context, event *corev1.Event, obje
 	}
 }
 
-// eventsOf returns the events of an object. With --all-namespaces, all claims share one list of
-// events. Any other object takes a request of its own.
+// eventsOf returns the events of an object. With --all-namespaces, all waiting objects of a kind share
+// one list of events. Any other object takes a request of its own.
 func (x *Explainer) eventsOf(ctx context.Context, object metav1.Object) ([]*corev1.Event, error) {
-	isListedClaim := x.allClaims[waits.KeyOf(object)] != nil
-	if !isListedClaim {
-		return readEvents(ctx, x.Reader.Client, object.GetNamespace(), object.GetUID())
+	var list waits.Lazy[waits.Events]
+	switch key := waits.KeyOf(object); {
+	case x.named != nil && x.named.key == key:
+		return x.named.events()
+	case x.allClaims[key] != nil:
+		list = x.related.Events[wellknown.KindClaim]
+	case x.explainsAllClaims() && key.Namespace == "" && x.related.VolumeWaits(key.Name):
+		list = x.related.VolumeEvents
+	default:
+		return readEvents(ctx, x.Reader.Client, key.Namespace, object.GetUID())
 	}
-
-	listClaimEvents := x.related.Events[wellknown.KindClaim]
-	eventsByUID, err := listClaimEvents()
+	eventsByUID, err := list()
 	return eventsByUID[object.GetUID()], err
 }
 

@@ -53,6 +53,8 @@ type Explainer struct {
 	// related lists pods, nodes and other objects once for all objects of a command. If it is nil,
 	// each call lists them again.
 	related *follow.Reader
+	// named replaces the requests for the PVC that the user has named. It may be nil.
+	named *namedClaim
 	// allClaims replaces the requests for single PVCs. It is nil except with --all-namespaces.
 	allClaims waits.Claims
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -65,14 +64,14 @@ func (inv *invocation) driverOfObject(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	classes, err := locate.ReadClasses(ctx, inv.api.Core)
+	classes, err := inv.classes()
 	return classes.DriverOf(claim), err
 }
 
 // assumeIdentity returns an identity for a driver that cannot be asked. The assumed driver has the
 // capabilities that the object may need, and supports topology if a CSINode has topology keys for
 // the driver.
-func (inv *invocation) assumeIdentity(ctx context.Context, driverName string) (driver.Identity, error) {
+func (inv *invocation) assumeIdentity(driverName string) (driver.Identity, error) {
 	capabilities := []string{"CREATE_DELETE_VOLUME", "CREATE_DELETE_SNAPSHOT", "CLONE_VOLUME", "MODIFY_VOLUME"}
 	if inv.BesideSidecar {
 		// The sidecar's role may lack the permissions that further capabilities need.
@@ -82,7 +81,7 @@ func (inv *invocation) assumeIdentity(ctx context.Context, driverName string) (d
 		return query.IdentityOf(driverName, append(capabilities, "PUBLISH_UNPUBLISH_VOLUME"))
 	}
 
-	hasTopology, err := inv.hasTopologyKeys(ctx, driverName)
+	hasTopology, err := inv.hasTopologyKeys(driverName)
 	// A role needs the permission to list CSINodes only for drivers with topology.
 	if err != nil && !apierrors.IsForbidden(err) {
 		return driver.Identity{}, err
@@ -94,16 +93,14 @@ func (inv *invocation) assumeIdentity(ctx context.Context, driverName string) (d
 }
 
 // hasTopologyKeys reports whether the driver has registered topology keys on any node. With an
-// error, the result covers the CSINodes that were read until then.
-func (inv *invocation) hasTopologyKeys(ctx context.Context, driverName string) (bool, error) {
-	found := false
-	list := inv.api.Core.StorageV1().CSINodes().List
-	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, list, func(node *storagev1.CSINode) {
+// error, the result covers the CSINodes that were read until then. listCluster must have been called.
+func (inv *invocation) hasTopologyKeys(driverName string) (bool, error) {
+	for _, node := range inv.shared.csiNodes {
 		for _, registered := range node.Spec.Drivers {
 			if registered.Name == driverName && len(registered.TopologyKeys) > 0 {
-				found = true
+				return true, inv.shared.csiNodesErr
 			}
 		}
-	})
-	return found, err
+	}
+	return false, inv.shared.csiNodesErr
 }

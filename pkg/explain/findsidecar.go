@@ -41,38 +41,99 @@ func (inv *invocation) sidecarOf(ctx context.Context, driverName string) foundSi
 	return sidecar
 }
 
-// findSidecar reads the Leases of the driver's sidecar and, unless the caller supplies the
-// sidecar's arguments, its pods.
-func (inv *invocation) findSidecar(ctx context.Context, driverName string) foundSidecar {
+// leaderSearch is what a driver's Leases and the pod of its leader show. Unlike the inventory, it
+// takes only small requests, and no other driver shares it.
+type leaderSearch struct {
+	search     locate.Search
+	seen       *Surroundings
+	leadership locate.Leadership
+	// leader is the sidecar in the leader's pod. If it is nil, leaderErr says why that pod has none.
+	// Both are nil if the pod wasn't looked for, or can't be found or believed.
+	leader    *locate.Deployed
+	leaderErr error
+}
+
+// searchLeaders adds the drivers that inv.leaders lacks, all at the same time.
+func (inv *invocation) searchLeaders(ctx context.Context, driverNames ...string) {
+	var searches []func()
+	for _, driverName := range driverNames {
+		if inv.leaders[driverName] == nil {
+			found := &leaderSearch{}
+			inv.leaders[driverName] = found
+			searches = append(searches, func() { *found = inv.searchLeader(ctx, driverName) })
+		}
+	}
+	locate.Together(searches...)
+}
+
+// searchLeader reads the Leases of the driver's sidecar and, outside the sidecar's container, the pod
+// of their holder. It doesn't change inv.
+func (inv *invocation) searchLeader(ctx context.Context, driverName string) leaderSearch {
 	search := locate.Search{
 		Client:    inv.api.Lease,
 		Driver:    driverName,
 		Namespace: inv.LeaseNamespace(),
 		Node:      inv.NodeName(),
 	}
-	seen := inv.readOperations(ctx, search)
+	found := leaderSearch{search: search}
+	readOperations := func() { found.seen = inv.readOperations(ctx, search) }
+	if inv.isBesideOnlySidecar() {
+		readOperations()
+		return found
+	}
 
-	if inv.BesideSidecar && !inv.Election.Enabled {
-		// Without leader election, the sidecar in this container is the active one.
+	var leases locate.LeaderLeases
+	locate.Together(readOperations, func() { leases = search.LeaderLeases(ctx) })
+	found.leadership = search.Leadership(leases, found.seen.Records)
+
+	// The leader's pod is enough, and much less to read than all pods of the cluster.
+	namesPod := found.leadership.Elected() && found.leadership.Pod() != ""
+	if !namesPod || inv.BesideSidecar || driverName == locate.NoDriver {
+		return found
+	}
+	if pod, err := search.Pod(ctx, found.leadership); err == nil {
+		leader, err := inv.survey(found.leadership).InspectLeader(ctx, pod, found.leadership)
+		if !errors.Is(err, locate.ErrDoubtfulLeader) {
+			found.leader, found.leaderErr = leader, err
+		}
+	}
+	return found
+}
+
+// isBesideOnlySidecar reports whether the sidecar in this container works without leader election.
+func (inv *invocation) isBesideOnlySidecar() bool {
+	return inv.BesideSidecar && !inv.Election.Enabled
+}
+
+func (inv *invocation) survey(leadership locate.Leadership) locate.Survey {
+	return locate.Survey{Client: inv.api.Caches, Caller: inv.Options, Fallback: leadership.Namespace}
+}
+
+// findSidecar finds the driver's sidecar from its Leases and, unless the caller supplies the
+// sidecar's arguments, its pods.
+func (inv *invocation) findSidecar(ctx context.Context, driverName string) foundSidecar {
+	inv.searchLeaders(ctx, driverName)
+	found := inv.leaders[driverName]
+	seen := found.seen
+
+	if inv.isBesideOnlySidecar() {
 		seen.Running = CheckPassed
 		seen.runsThisProgram = inv.driverErr == nil
 		seen.deleteDelayFlag = locate.Leadership{}.DeleteDelay(inv.Options)
 		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
 
-	leadership := search.Leadership(search.LeaderLeases(ctx), seen.Records)
-
 	// The options may already be those of the sidecar in this container or, with a socket or
 	// --capabilities, those that the caller gives.
 	if inv.BesideSidecar || inv.identity != nil {
-		if !inv.BesideSidecar && leadership.Holder != "" {
-			_, leadership, _ = inv.findLeader(ctx, seen, search, leadership) // Its workload isn't needed.
+		if !inv.BesideSidecar && found.leadership.Holder != "" {
+			inv.screenLeases(ctx, found)
 		}
-		inv.observeLeader(seen, leadership)
+		inv.observeLeader(seen, found.leadership)
 		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
 
-	deployed, err := inv.observePods(ctx, seen, search, leadership)
+	deployed, err := inv.observePods(ctx, found)
 	if deployed != nil {
 		err = deployed.OptionsErr
 	}
@@ -128,58 +189,41 @@ func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leade
 
 // observePods adds what the Leases and the pods tell about the driver's sidecar, and returns its
 // workload. If no single workload is found, the error says why.
-func (inv *invocation) observePods(
-	ctx context.Context, seen *Surroundings, search locate.Search, leadership locate.Leadership,
-) (*locate.Deployed, error) {
-	if search.Driver == locate.NoDriver {
-		inv.observeLeader(seen, leadership)
+func (inv *invocation) observePods(ctx context.Context, found *leaderSearch) (*locate.Deployed, error) {
+	if found.search.Driver == locate.NoDriver {
+		inv.observeLeader(found.seen, found.leadership)
 		return nil, errors.New("the object has no CSI driver")
 	}
 
-	leader, leadership, err := inv.findLeader(ctx, seen, search, leadership)
-	inv.observeLeader(seen, leadership)
+	inv.screenLeases(ctx, found)
+	inv.observeLeader(found.seen, found.leadership)
 	switch {
-	case err != nil:
-		return nil, err
-	case leader == nil:
-		return inv.observeInventory(ctx, seen, search.Driver, leadership)
+	case found.leaderErr != nil:
+		return nil, found.leaderErr
+	case found.leader == nil:
+		return inv.observeInventory(ctx, found.seen, found.search.Driver, found.leadership)
 	}
-	inv.observeLeaderWorkload(seen, leader, leadership)
-	return leader, nil
+	inv.observeLeaderWorkload(found.seen, found.leader, found.leadership)
+	return found.leader, nil
 }
 
-// findLeader returns the sidecar that leads according to the Leases, or an error if its pod has none.
-//
-// If that pod can't be found or believed, findLeader returns neither, and reads the inventory. It
-// then corrects the leadership and the records in seen, which may have come from impostors.
-func (inv *invocation) findLeader(
-	ctx context.Context, seen *Surroundings, search locate.Search, leadership locate.Leadership,
-) (*locate.Deployed, locate.Leadership, error) {
-	survey := locate.Survey{
-		Client:   inv.api.Caches,
-		Caller:   inv.Options,
-		Fallback: leadership.Namespace,
+// screenLeases reads the inventory if the leader's pod can't be found or believed. It then corrects
+// the leadership and the records, which may have come from impostors.
+func (inv *invocation) screenLeases(ctx context.Context, found *leaderSearch) {
+	if found.leader != nil || found.leaderErr != nil {
+		return
 	}
-
-	// The leader's pod is enough, and much less to read than all pods of the cluster.
-	if leadership.Elected() && leadership.Pod() != "" {
-		if pod, err := search.Pod(ctx, leadership); err == nil {
-			leader, err := survey.InspectLeader(ctx, pod, leadership)
-			if !errors.Is(err, locate.ErrDoubtfulLeader) {
-				return leader, leadership, err
-			}
-		}
-	}
-
 	if inv.inventory == nil {
-		inv.inventory = survey.Read(ctx)
+		inv.inventory = inv.survey(found.leadership).Read(ctx)
 	}
+
+	search, seen := found.search, found.seen
 	inv.inventory.Assign(search.Driver)
 	search.Inventory = inv.inventory
 	seen.Records = slices.DeleteFunc(seen.Records, func(record operations.Record) bool {
 		return inv.inventory.Ignores(record.Lease)
 	})
-	return nil, search.Leadership(search.LeaderLeases(ctx), seen.Records), nil
+	found.leadership = search.Leadership(search.LeaderLeases(ctx), seen.Records)
 }
 
 // observeLeaderWorkload adds what the workload of the leader's pod tells about the sidecar.
@@ -204,8 +248,10 @@ func (inv *invocation) observeInventory(
 	if isUnknownDriver {
 		// Only its volumes distinguish a provisioner that is not CSI from a misspelled driver. An
 		// error can be ignored here, because filling the caches reports it later.
-		list := inv.api.Caches.CoreV1().PersistentVolumes().List
-		_ = locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, list, inventory.NoteVolume)
+		_ = inv.listStorage(ctx)
+		for _, pv := range inv.storage.pvs {
+			inventory.NoteVolume(pv)
+		}
 	}
 
 	seen.podHealth = func(node string) locate.Health {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
@@ -36,22 +38,29 @@ type invocation struct {
 	// inventory has the sidecars of the whole cluster. It is nil until a driver turns out to have
 	// no leader whose pod can be read and believed.
 	inventory *locate.Inventory
+	// leaders has the results of searchLeaders, by driver name.
+	leaders map[string]*leaderSearch
 	// sidecars caches the results of sidecarOf, by driver name.
 	sidecars map[string]foundSidecar
 
+	// classes lists the StorageClasses when it is first called.
+	classes func() (locate.Classes, error)
+	// named is the PVC to explain. It is nil until readNamedClaim has been called.
+	named *namedClaim
+	// shared is nil until listCluster has been called, and always in the sidecar's container.
+	shared *sharedLists
 	// storage is empty until listStorage has succeeded.
 	storage storageObjects
 	// related lists pods, nodes, events and other objects when they are first needed.
 	related *follow.Reader
-	// allClaims has every PVC of the cluster. It is set only for --all-namespaces.
+	// secretErrs caches the results of readSecretMetadata.
+	secretErrs map[types.NamespacedName]error
+	// allClaims has the PVCs of the cluster that may have a problem. It is set only for --all-namespaces.
 	allClaims waits.Claims
 }
 
 // Answer implements query.Command.
 func (c *command) Answer(ctx context.Context) (query.Answer, error) {
-	// AdoptProcess may replace the options with those of the sidecar in this container. The API
-	// clients must still use the caller's rate limits.
-	callerOptions := c.Options
 	c.AdoptProcess()
 
 	if c.namespace == "" && c.claimName != "" {
@@ -62,17 +71,24 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 		c.namespace = namespace
 	}
 
-	api, err := query.ReadOnlyClients(ctx, callerOptions)
+	api, err := query.ReadOnlyClients(ctx, c.Options)
 	if err != nil {
 		return nil, err
 	}
-	inv := &invocation{
-		command:  c,
-		api:      api,
-		clock:    serverclock.Of(api.Caches),
-		sidecars: map[string]foundSidecar{},
-		related:  follow.New(ctx, api.Caches, c.namespace),
+	if !c.BesideSidecar {
+		// An API server without streaming lists would refuse each one first, and the command reads only once.
+		api.NoStreamingLists = true
 	}
+	inv := &invocation{
+		command:    c,
+		api:        api,
+		clock:      serverclock.Of(api.Caches),
+		leaders:    map[string]*leaderSearch{},
+		sidecars:   map[string]foundSidecar{},
+		secretErrs: map[types.NamespacedName]error{},
+		classes:    sync.OnceValues(func() (locate.Classes, error) { return locate.ReadClasses(ctx, api.Caches) }),
+	}
+	inv.followNamespace(ctx)
 	if err := inv.identifyDriver(ctx); err != nil {
 		return nil, err
 	}
@@ -90,14 +106,21 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	}
 }
 
+// followNamespace sets inv.related for inv.namespace.
+func (inv *invocation) followNamespace(ctx context.Context) {
+	inv.related = follow.New(ctx, inv.api.Caches, inv.namespace)
+	inv.related.SavesRoundTrips = !inv.BesideSidecar
+}
+
 // explainNamedObject explains the PVC or PersistentVolume that the user has named. For a PVC, it
 // falls back to a limited answer if the user lacks permissions, and adds hints to the error if the
 // PVC doesn't exist.
 func (inv *invocation) explainNamedObject(ctx context.Context) (query.Answer, error) {
-	answer, err := inv.explainWithFullChecks(ctx)
 	if inv.claimName == "" {
-		return answer, err
+		return inv.explainWithFullChecks(ctx)
 	}
+	inv.readNamedClaim(ctx)
+	answer, err := inv.explainWithFullChecks(ctx)
 
 	// A user who supplies the driver's capabilities, or runs beside the sidecar, expects the full checks.
 	acceptsLimitedAnswer := inv.identity == nil && !inv.BesideSidecar
@@ -183,5 +206,6 @@ func (inv *invocation) uncachedExplainer() *Explainer {
 		Reader:  &lookup.Reader{Client: inv.api.Core},
 		clock:   inv.clock,
 		related: inv.related,
+		named:   inv.named,
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -35,6 +36,11 @@ type scene struct {
 	pv    *corev1.PersistentVolume
 	pod   *corev1.Pod
 	node  *corev1.Node
+
+	// intercept, if set, sees each request but the watches, one at a time. It may answer the request.
+	intercept func(http.ResponseWriter, *http.Request) (answered bool)
+	// isBesideSidecar runs the command as if in the sidecar's container.
+	isBesideSidecar bool
 }
 
 func hoursAgo(n time.Duration) metav1.Time { return metav1.NewTime(time.Now().Add(-n * time.Hour)) }
@@ -246,9 +252,15 @@ type reply struct {
 func (s *scene) run(t *testing.T, newCommand func(*options.Options) query.Command, args string) (r reply) {
 	t.Helper()
 	var requests atomic.Int64
+	var serving sync.Mutex
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		if !request.URL.Query().Has("watch") { // The command may end before its caches start to watch.
 			requests.Add(1)
+			serving.Lock()
+			defer serving.Unlock()
+			if s.intercept != nil && s.intercept(w, request) {
+				return
+			}
 		}
 		s.ServeHTTP(w, request)
 	}))
@@ -257,6 +269,7 @@ func (s *scene) run(t *testing.T, newCommand func(*options.Options) query.Comman
 	command := newCommand(options.New(options.Environment{}))
 	o := command.Shared()
 	o.Connection.AsKubectl = true
+	o.BesideSidecar = s.isBesideSidecar
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	o.AddFlags(flags)
 	flags.AddFlagSet(o.Own)

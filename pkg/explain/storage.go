@@ -16,6 +16,8 @@ import (
 // storageObjects are the PersistentVolumes and StorageClasses of all drivers. The command lists
 // them itself, because the caches of a sidecar lack some of their fields.
 type storageObjects struct {
+	// err is why the other fields are empty.
+	err error
 	// pvs has the PersistentVolumes by name.
 	pvs     map[string]*corev1.PersistentVolume
 	classes locate.Classes
@@ -23,13 +25,18 @@ type storageObjects struct {
 	describer *deleted.Describer
 }
 
-// listStorage fills inv.storage, and shares the lists with inv.related. After it has succeeded
-// once, it does nothing.
+// listStorage fills inv.storage, and shares the lists with inv.related. Later calls only return the
+// result of the first.
 func (inv *invocation) listStorage(ctx context.Context) error {
-	if inv.storage.pvs != nil {
-		return nil
+	if inv.storage.pvs == nil && inv.storage.err == nil {
+		inv.storage = inv.readStorage(ctx)
+		inv.related.PVs = inv.storage.pvs
+		inv.related.Classes = inv.storage.classes
 	}
+	return inv.storage.err
+}
 
+func (inv *invocation) readStorage(ctx context.Context) storageObjects {
 	pvs := map[string]*corev1.PersistentVolume{}
 	list := inv.api.Caches.CoreV1().PersistentVolumes().List
 	err := locate.Each(ctx, locate.Query{Resource: "persistentvolumes"}, list, func(pv *corev1.PersistentVolume) {
@@ -37,14 +44,14 @@ func (inv *invocation) listStorage(ctx context.Context) error {
 		pvs[pv.Name] = pv
 	})
 	if err != nil {
-		return err
+		return storageObjects{err: err}
 	}
-	classes, err := locate.ReadClasses(ctx, inv.api.Caches)
+	classes, err := inv.classes()
 	if err != nil {
-		return err
+		return storageObjects{err: err}
 	}
 
-	inv.storage = storageObjects{
+	return storageObjects{
 		pvs:     pvs,
 		classes: classes,
 		describer: &deleted.Describer{
@@ -54,9 +61,6 @@ func (inv *invocation) listStorage(ctx context.Context) error {
 			Namespaces: inv.related.Namespaces,
 		},
 	}
-	inv.related.PVs = pvs
-	inv.related.Classes = classes
-	return nil
 }
 
 // classOf returns the StorageClass of a PersistentVolume, or nil if there is none.

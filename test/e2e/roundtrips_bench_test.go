@@ -89,27 +89,27 @@ func (s *stage) measure(b *testing.B, want string, newCommand func() *exec.Cmd) 
 // newBusyStage returns a stage with three drivers that have a leader each, and with that many attached
 // volumes and running pods, 30 in each namespace and on each node. The namespace team-0 also has a failing
 // PVC of each driver with its pod, and shop has the Terminating PVC doomed.
-func newBusyStage(b *testing.B, volumes int) *stage {
-	b.Helper()
+func newBusyStage(tb testing.TB, volumes int) *stage {
+	tb.Helper()
 	const perGroup = 30
-	s := newStage(b)
-	client, ctx := s.c.Client(), b.Context()
+	s := newStage(tb)
+	client, ctx := s.c.Client(), tb.Context()
 	core, storage := client.CoreV1(), client.StorageV1()
 	drivers := []string{stagedDriver, secondDriver, "the-third.example.com"}
 
 	for i := range volumes / perGroup {
 		namespace, node := fmt.Sprint("team-", i), fmt.Sprint("node-", i)
-		cluster.Create(b, core.Namespaces().Create, &corev1.Namespace{Name: namespace})
-		cluster.Create(b, core.ServiceAccounts(namespace).Create, &corev1.ServiceAccount{Name: "default"})
+		cluster.Create(tb, core.Namespaces().Create, &corev1.Namespace{Name: namespace})
+		cluster.Create(tb, core.ServiceAccounts(namespace).Create, &corev1.ServiceAccount{Name: "default"})
 		zone := map[string]string{corev1.LabelTopologyZone: fmt.Sprint("zone-", i%3)}
 		ready := fixture.Node(node, zone)
 		ready.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
-		cluster.Create(b, core.Nodes().Create, ready)
+		cluster.Create(tb, core.Nodes().Create, ready)
 		csiNode := &storagev1.CSINode{Name: node}
 		for _, driver := range drivers {
 			csiNode.Spec.Drivers = append(csiNode.Spec.Drivers, fixture.CSINode(node, driver, zone).Spec.Drivers...)
 		}
-		cluster.Create(b, storage.CSINodes().Create, csiNode)
+		cluster.Create(tb, storage.CSINodes().Create, csiNode)
 	}
 
 	podWith := func(claim, node string) *corev1.Pod {
@@ -123,19 +123,19 @@ func newBusyStage(b *testing.B, volumes int) *stage {
 	}
 	for i, driver := range drivers {
 		s.deployLeader(fmt.Sprint("controller-", i), driver)
-		cluster.Create(b, storage.CSIDrivers().Create, &storagev1.CSIDriver{Name: driver})
-		cluster.Create(b, storage.StorageClasses().Create, fixture.Class(driver).Provisioner(driver).Obj())
+		cluster.Create(tb, storage.CSIDrivers().Create, &storagev1.CSIDriver{Name: driver})
+		cluster.Create(tb, storage.StorageClasses().Create, fixture.Class(driver).Provisioner(driver).Obj())
 		waiting := fixture.Claim(fmt.Sprint("waiting-", i)).Namespace("team-0").Class(driver).For(driver)
-		claim := cluster.Create(b, core.PersistentVolumeClaims("team-0").Create, waiting.Obj())
-		cluster.Create(b, core.Events("team-0").Create, failure("team-0", claim.Name, claim.UID, "no space"))
-		cluster.Create(b, core.Pods("team-0").Create, podWith(claim.Name, ""))
+		claim := cluster.Create(tb, core.PersistentVolumeClaims("team-0").Create, waiting.Obj())
+		cluster.Create(tb, core.Events("team-0").Create, failure("team-0", claim.Name, claim.UID, "no space"))
+		cluster.Create(tb, core.Pods("team-0").Create, podWith(claim.Name, ""))
 	}
 
 	doomed := fixture.Claim("doomed").Namespace("shop").Class("plain").For(stagedDriver).Volume("pv-doomed")
-	s.createVolume("pv-doomed", "plain", cluster.Create(b, core.PersistentVolumeClaims("shop").Create, doomed.Obj()), corev1.VolumeBound)
+	s.createVolume("pv-doomed", "plain", cluster.Create(tb, core.PersistentVolumeClaims("shop").Create, doomed.Obj()), corev1.VolumeBound)
 	s.check(core.PersistentVolumeClaims("shop").Delete(ctx, "doomed", metav1.DeleteOptions{}))
 
-	fill(b, volumes, func(name string) error {
+	fill(tb, volumes, func(name string) error {
 		var i int
 		if _, err := fmt.Sscanf(name, "v-%d", &i); err != nil {
 			return err
@@ -144,22 +144,22 @@ func newBusyStage(b *testing.B, volumes int) *stage {
 		claims, pods := core.PersistentVolumeClaims(namespace), core.Pods(namespace)
 
 		bound := fixture.Claim(name).Namespace(namespace).Class(driver).For(driver).Bound(name).Obj()
-		claim, err := createWithStatus(b, claims.Create, claims.UpdateStatus, bound,
+		claim, err := createWithStatus(tb, claims.Create, claims.UpdateStatus, bound,
 			func(claim *corev1.PersistentVolumeClaim) { claim.Status = bound.Status })
 		if err != nil {
 			return err
 		}
 		pv := fixture.PV(name).Class(driver).ProvisionedBy(driver).Handle(string(claim.UID)).BoundTo(claim).Obj()
-		if _, err := createWithStatus(b, core.PersistentVolumes().Create, core.PersistentVolumes().UpdateStatus, pv,
+		if _, err := createWithStatus(tb, core.PersistentVolumes().Create, core.PersistentVolumes().UpdateStatus, pv,
 			func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeBound }); err != nil {
 			return err
 		}
 		attachments := storage.VolumeAttachments()
-		if _, err := createWithStatus(b, attachments.Create, attachments.UpdateStatus, fixture.Attachment(name, driver, name, node),
+		if _, err := createWithStatus(tb, attachments.Create, attachments.UpdateStatus, fixture.Attachment(name, driver, name, node),
 			func(attachment *storagev1.VolumeAttachment) { attachment.Status.Attached = true }); err != nil {
 			return err
 		}
-		_, err = createWithStatus(b, pods.Create, pods.UpdateStatus, podWith(name, node), func(pod *corev1.Pod) {
+		_, err = createWithStatus(tb, pods.Create, pods.UpdateStatus, podWith(name, node), func(pod *corev1.Pod) {
 			pod.Status.Phase = corev1.PodRunning
 			pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
 		})
@@ -170,17 +170,17 @@ func newBusyStage(b *testing.B, volumes int) *stage {
 
 // createWithStatus creates an object, and then writes the status that setStatus gives it.
 func createWithStatus[T any](
-	b *testing.B,
+	tb testing.TB,
 	create func(context.Context, *T, metav1.CreateOptions) (*T, error),
 	updateStatus func(context.Context, *T, metav1.UpdateOptions) (*T, error),
 	object *T, setStatus func(*T),
 ) (*T, error) {
-	created, err := create(b.Context(), object, metav1.CreateOptions{})
+	created, err := create(tb.Context(), object, metav1.CreateOptions{})
 	if err != nil {
 		return nil, err
 	}
 	setStatus(created)
-	return updateStatus(b.Context(), created, metav1.UpdateOptions{})
+	return updateStatus(tb.Context(), created, metav1.UpdateOptions{})
 }
 
 // deployLeader creates a Deployment of this program in the namespace storage, with a pod that leads.

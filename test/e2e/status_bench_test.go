@@ -128,14 +128,14 @@ func fillBound(b *testing.B, c *cluster.Cluster, n int, driver string) {
 }
 
 // fill calls create with n names, several at a time.
-func fill(b *testing.B, n int, create func(name string) error) {
-	b.Helper()
+func fill(tb testing.TB, n int, create func(name string) error) {
+	tb.Helper()
 	var group errgroup.Group
 	group.SetLimit(32)
 	for i := range n {
 		group.Go(func() error { return create(fmt.Sprintf("v-%d", i)) })
 	}
 	if err := group.Wait(); err != nil {
-		b.Fatal(err)
+		tb.Fatal(err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -25,21 +26,43 @@ func pagedQuery(resource string) locate.Query {
 	return locate.Query{Resource: resource, PageSize: 500}
 }
 
+// largeQuery is pagedQuery for a resource that can have an object for each volume.
+func (r *Reader) largeQuery(resource string, largePage int64) locate.Query {
+	query := pagedQuery(resource)
+	if r.SavesRoundTrips {
+		query.PageSize = largePage
+	}
+	return query
+}
+
 // listClaims returns all PVCs of a single namespace. For the whole cluster, it drops the healthy
 // ones.
 func (r *Reader) listClaims(ctx context.Context) (waits.Claims, error) {
 	claims := waits.Claims{}
+	add := func(claim *corev1.PersistentVolumeClaim) {
+		if claim.Namespace == r.namespace || (r.namespace == metav1.NamespaceAll && r.Concerns(claim)) {
+			claims[waits.KeyOf(claim)] = TrimmedClaim(claim)
+		}
+	}
+	if r.AllClaims != nil {
+		for _, claim := range r.AllClaims {
+			add(claim)
+		}
+		return claims, nil
+	}
+
 	list := r.client.CoreV1().PersistentVolumeClaims(r.namespace).List
-	err := locate.Each(ctx, pagedQuery("persistentvolumeclaims"), list, func(claim *corev1.PersistentVolumeClaim) {
-		if !waits.ClaimWaits(claim) {
-			// The managed fields serve only to find out when a node was selected for a waiting PVC.
-			claim.ManagedFields = nil
-		}
-		if r.namespace != metav1.NamespaceAll || r.Concerns(claim) {
-			claims[waits.KeyOf(claim)] = new(*claim) // Without a copy, the whole page stays in memory.
-		}
-	})
-	return claims, err
+	return claims, locate.Each(ctx, pagedQuery("persistentvolumeclaims"), list, add)
+}
+
+// TrimmedClaim returns a shallow copy of a listed PVC, which doesn't keep its whole page in memory.
+func TrimmedClaim(listed *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
+	claim := *listed
+	if !waits.ClaimWaits(listed) {
+		// The managed fields serve only to find out when a node was selected for a waiting PVC.
+		claim.ManagedFields = nil
+	}
+	return &claim
 }
 
 // podLister returns a lister for the pods for which keep is true.
@@ -50,7 +73,7 @@ func (r *Reader) podLister(keep func(*corev1.Pod) bool) lister[waits.Pods] {
 func (r *Reader) listPods(ctx context.Context, keep func(*corev1.Pod) bool) (waits.Pods, error) {
 	pods := waits.Pods{}
 	list := r.client.CoreV1().Pods(r.namespace).List
-	err := locate.Each(ctx, pagedQuery("pods"), list, func(pod *corev1.Pod) {
+	err := locate.Each(ctx, r.largeQuery("pods", 2000), list, func(pod *corev1.Pod) {
 		if keep(pod) {
 			pods.Add(pod)
 		}
@@ -61,26 +84,48 @@ func (r *Reader) listPods(ctx context.Context, keep func(*corev1.Pod) bool) (wai
 // listWorkloads reads Deployments, StatefulSets and DaemonSets. For a single namespace, it also
 // reads Jobs.
 func (r *Reader) listWorkloads(ctx context.Context) (waits.Workloads, error) {
-	workloads := waits.Workloads{}
+	// Each kind has its own result, so that the order doesn't depend on which list arrives first.
+	var byKind [4]waits.Workloads
+	var errs [4]error
 	apps := r.client.AppsV1()
-	deploymentsErr := locate.Each(ctx, pagedQuery("deployments"), apps.Deployments(r.namespace).List,
-		func(deployment *appsv1.Deployment) { workloads.Add(deployment) })
-	statefulSetsErr := locate.Each(ctx, pagedQuery("statefulsets"), apps.StatefulSets(r.namespace).List,
-		func(set *appsv1.StatefulSet) { workloads.Add(set) })
-	daemonSetsErr := locate.Each(ctx, pagedQuery("daemonsets"), apps.DaemonSets(r.namespace).List,
-		func(set *appsv1.DaemonSet) { workloads.Add(set) })
-	err := errors.Join(deploymentsErr, statefulSetsErr, daemonSetsErr)
-	if r.namespace == metav1.NamespaceAll {
-		return workloads, err
+	reads := []func(){
+		func() {
+			byKind[0], errs[0] = listKind[appsv1.Deployment](ctx, "deployments", apps.Deployments(r.namespace).List)
+		},
+		func() {
+			byKind[1], errs[1] = listKind[appsv1.StatefulSet](ctx, "statefulsets", apps.StatefulSets(r.namespace).List)
+		},
+		func() {
+			byKind[2], errs[2] = listKind[appsv1.DaemonSet](ctx, "daemonsets", apps.DaemonSets(r.namespace).List)
+		},
 	}
+	if r.namespace != metav1.NamespaceAll {
+		reads = append(reads, func() {
+			byKind[3], errs[3] = listKind[batchv1.Job](ctx, "jobs", r.client.BatchV1().Jobs(r.namespace).List)
+			if apierrors.IsForbidden(errs[3]) {
+				errs[3] = nil // The ClusterRole of an earlier release has no rule for Jobs.
+			}
+		})
+	}
+	locate.Together(reads...)
 
-	jobsErr := locate.Each(ctx, pagedQuery("jobs"), r.client.BatchV1().Jobs(r.namespace).List,
-		func(job *batchv1.Job) { workloads.Add(job) })
-	if apierrors.IsForbidden(jobsErr) {
-		// This isn't an error, because the ClusterRole of an earlier release has no rule for Jobs.
-		return workloads, err
+	workloads := waits.Workloads{}
+	for _, ofKind := range byKind {
+		for namespace, summaries := range ofKind {
+			workloads[namespace] = append(workloads[namespace], summaries...)
+		}
 	}
-	return workloads, errors.Join(err, jobsErr)
+	return workloads, errors.Join(errs[:]...)
+}
+
+// listKind returns the workloads of one kind.
+func listKind[T any, L interface {
+	metav1.ListInterface
+	runtime.Object
+}](ctx context.Context, resource string, list func(context.Context, metav1.ListOptions) (L, error)) (waits.Workloads, error) {
+	workloads := waits.Workloads{}
+	add := func(object *T) { workloads.Add(any(object).(metav1.Object)) }
+	return workloads, locate.Each(ctx, pagedQuery(resource), list, add)
 }
 
 func (r *Reader) listStatefulSets(ctx context.Context) (map[types.UID]*appsv1.StatefulSet, error) {
@@ -170,7 +215,7 @@ func (r *Reader) listNodes(ctx context.Context) ([]*corev1.Node, error) {
 func (r *Reader) listCSINodes(ctx context.Context) (map[string]*storagev1.CSINode, error) {
 	byName := map[string]*storagev1.CSINode{}
 	list := r.client.StorageV1().CSINodes().List
-	err := locate.Each(ctx, pagedQuery("csinodes"), list, func(csiNode *storagev1.CSINode) {
+	err := locate.Each(ctx, r.largeQuery("csinodes", 5000), list, func(csiNode *storagev1.CSINode) {
 		byName[csiNode.Name] = csiNode
 	})
 	return byName, err
@@ -190,7 +235,8 @@ func (r *Reader) listCSIDrivers(ctx context.Context) (map[string]*storagev1.CSID
 func (r *Reader) listAttachments(ctx context.Context) (map[string][]*storagev1.VolumeAttachment, error) {
 	byPV := map[string][]*storagev1.VolumeAttachment{}
 	list := r.client.StorageV1().VolumeAttachments().List
-	err := locate.Each(ctx, pagedQuery("volumeattachments"), list, func(attachment *storagev1.VolumeAttachment) {
+	query := r.largeQuery("volumeattachments", 5000)
+	err := locate.Each(ctx, query, list, func(attachment *storagev1.VolumeAttachment) {
 		attachment.ManagedFields = nil
 		if pvName := attachment.Spec.Source.PersistentVolumeName; pvName != nil {
 			byPV[*pvName] = append(byPV[*pvName], attachment)

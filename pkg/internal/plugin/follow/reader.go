@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -17,12 +18,20 @@ import (
 // and may replace the lists that it has already read.
 type Reader struct {
 	waits.Cluster
-	// Err joins the errors of all lists that have been read so far.
+	// VolumeEvents has the events of the PVs for which VolumeWaits is true.
+	VolumeEvents waits.Lazy[waits.Events]
+	// Err joins the errors of all lists that have been needed so far.
 	Err error
+	// AllClaims, if not nil, are the PVCs of the whole cluster. Claims then sends no request.
+	AllClaims waits.Claims
+	// SavesRoundTrips asks for larger pages of the large lists, which takes more memory.
+	SavesRoundTrips bool
 
 	client kubernetes.Interface
 	// namespace limits the lists of namespaced objects. It is empty for all namespaces.
 	namespace string
+	// isReadingAhead is true during ReadAhead.
+	isReadingAhead bool
 }
 
 // New returns a Reader for the PVCs of a namespace, or of all namespaces if namespace is empty. It
@@ -52,10 +61,28 @@ func New(ctx context.Context, client kubernetes.Interface, namespace string) *Re
 	for _, kind := range []string{wellknown.KindClaim, "Pod", "StatefulSet", "DaemonSet", "Job"} {
 		r.Events[kind] = lazy(ctx, r, r.eventLister(kind, namespace, r.NeedsEvent))
 	}
-	// A StorageClass is cluster-scoped, so its events are in the default namespace.
+	// StorageClasses and PVs are cluster-scoped, so their events are in the default namespace.
 	r.Events[waits.KindClass] = lazy(ctx, r, r.eventLister(waits.KindClass, metav1.NamespaceDefault, r.NeedsEvent))
+	r.VolumeEvents = lazy(ctx, r, r.eventLister("PersistentVolume", metav1.NamespaceDefault, func(event *corev1.Event) bool {
+		return r.VolumeWaits(event.InvolvedObject.Name)
+	}))
 	r.SchedulingEvents = lazy(ctx, r, r.eventLister("Pod", namespace, waits.MayBeAboutScheduling))
 	return r
+}
+
+// VolumeWaits reports whether PVs has a PV of that name that waits for its deletion.
+func (r *Reader) VolumeWaits(name string) bool {
+	pv := r.PVs[name]
+	return pv != nil && waits.VolumeWaits(pv)
+}
+
+// ReadAhead runs the reads at the same time. An error of a list that they use is added to Err only
+// when that list is used again, because until then nobody has needed it. The reads must not use
+// Claims or Events, which depend on other lists.
+func (r *Reader) ReadAhead(reads ...func()) {
+	r.isReadingAhead = true
+	defer func() { r.isReadingAhead = false }()
+	locate.Together(reads...)
 }
 
 // lister reads one kind of object from the API server. With an error, it may return some of the
@@ -64,9 +91,13 @@ type lister[T any] func(context.Context) (T, error)
 
 // lazy returns a waits.Lazy that calls list when it is first used, and adds any error to r.Err.
 func lazy[T any](ctx context.Context, r *Reader, list lister[T]) waits.Lazy[T] {
-	return sync.OnceValues(func() (T, error) {
-		objects, err := list(ctx)
-		r.Err = errors.Join(r.Err, err)
+	read := sync.OnceValues(func() (T, error) { return list(ctx) })
+	var reporting sync.Once
+	return func() (T, error) {
+		objects, err := read()
+		if !r.isReadingAhead {
+			reporting.Do(func() { r.Err = errors.Join(r.Err, err) })
+		}
 		return objects, err
-	})
+	}
 }
