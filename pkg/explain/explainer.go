@@ -92,6 +92,8 @@ type Surroundings struct {
 	// runsThisProgram means that this program is confirmed to serve the driver. If this field and
 	// runsExternalProvisioner are both false, the program is unknown.
 	runsThisProgram bool
+	// hasRival means that a process claims to be this program, but another sidecar may serve the driver.
+	hasRival bool
 	// deleteDelayFlag is the value of --delete-delay that is in force. It is nil if unknown.
 	deleteDelayFlag *time.Duration
 }

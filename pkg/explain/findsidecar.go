@@ -173,6 +173,7 @@ func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leade
 	seen.LeaseNamespace = cmp.Or(leadership.Namespace, seen.LeaseNamespace)
 	seen.runsExternalProvisioner = leadership.RunsOriginal()
 	seen.runsThisProgram = leadership.RunsOurs()
+	seen.hasRival = leadership.HasRival()
 	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options)
 	if !inv.BesideSidecar {
 		return
@@ -261,6 +262,7 @@ func (inv *invocation) observeInventory(
 	seen.runsExternalProvisioner = leadership.RunsOriginal(workloads...)
 	seen.Pod = leadership.PodAmong(workloads...)
 	seen.runsThisProgram = leadership.RunsOurs(workloads...)
+	seen.hasRival = leadership.HasRival(workloads...)
 	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options, workloads...)
 
 	if len(workloads) != 1 {

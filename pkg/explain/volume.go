@@ -19,6 +19,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -73,6 +74,9 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	x.noteRetention(ctx, expl)
 	expl.noteSentDeletion()
 
+	if verdict.InOwnDelay() && x.Surroundings != nil && x.Surroundings.hasRival {
+		expl.addNotef("Note that %s.", retention.NoPromise)
+	}
 	isWantedByOtherClaim := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isWantedByOtherClaim {
 		// The volume is kept for now, so it doesn't matter whether a sidecar is running.
