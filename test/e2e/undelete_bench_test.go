@@ -83,3 +83,30 @@ func BenchmarkRestart(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkUndeleteAll measures undelete --all -o json for Terminating PVCs, beside the last release.
+// Each size has a control plane of its own, so that the whole cluster grows with the PVCs.
+func BenchmarkUndeleteAll(b *testing.B) {
+	for _, n := range []int{100, 1000} {
+		b.Run(fmt.Sprint("claims=", n), func(b *testing.B) {
+			c := cluster.StartForTest(b, cluster.Options{})
+			deleteClaimsUnderPods(b, c, metav1.NamespaceDefault, n)
+			for name, binary := range map[string]string{"this": sidecar.Binary(b), "last": earlierRelease(b, lastRelease)} {
+				b.Run(name, func(b *testing.B) {
+					var cpu time.Duration
+					var output []byte
+					for b.Loop() {
+						command := exec.CommandContext(b.Context(), binary, "undelete", "--all", "-n", metav1.NamespaceDefault, "-ojson", "--kubeconfig="+c.Kubeconfig())
+						output, _ = command.Output() // The exit code is 1, because the pods are running.
+						cpu += command.ProcessState.UserTime() + command.ProcessState.SystemTime()
+						b.StopTimer()
+						setDelete(b, c, metav1.NamespaceDefault, n)
+						b.StartTimer()
+					}
+					b.ReportMetric(cpu.Seconds()/float64(b.N), "cpu-s/op")
+					b.ReportMetric(float64(len(output)), "JSON-bytes")
+				})
+			}
+		})
+	}
+}

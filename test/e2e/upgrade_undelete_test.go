@@ -37,6 +37,34 @@ func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 	}
 }
 
+// After a reservation, only the receipt shows whether it came in time.
+func TestReleasesReadEachOthersDoubts(t *testing.T) {
+	t.Parallel()
+	earlier, current := earlierRelease(t, lastRelease), sidecar.Binary(t)
+	for name, binaries := range map[string][]string{"upgrade": {earlier, current}, "downgrade": {current, earlier}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			d := newDoubtedRescue(t)
+			undelete := func(binary, want string) {
+				t.Helper()
+				out, _ := exec.CommandContext(t.Context(), binary, "undelete", "pv/"+d.data.pv.Name, "--kubeconfig="+d.kubeconfig).CombinedOutput()
+				wantOutput(t, string(out), want)
+			}
+			for _, binary := range binaries {
+				undelete(binary, "data is safe")
+			}
+
+			d = newDoubtedRescue(t)
+			d.removeDelay()
+			for _, binary := range binaries {
+				undelete(binary, mayBeGone)
+			}
+			d.setRetain()
+			undelete(current, mayBeGone)
+		})
+	}
+}
+
 // Without the receipt, the earlier release would not know that the volume is back, and would reserve the leftover one.
 func TestDowngradeReadsTheReceiptOfARestart(t *testing.T) {
 	t.Parallel()

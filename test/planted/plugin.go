@@ -9,6 +9,8 @@ const (
 	answering  = undelete + "/answer.go"
 	protecting = undelete + "/protect.go"
 	reserving  = undelete + "/reserve.go"
+	early      = undelete + "/early.go"
+	doubting   = undelete + "/doubt.go"
 	assigning  = locate + "/assign.go"
 	evidence   = locate + "/evidence.go"
 	impostors  = locate + "/impostors.go"
@@ -22,6 +24,9 @@ var (
 	whatIsRead    = only(undelete, "TestWhatIsReadDecidesTheWrites")
 	webhook       = only(undelete, "TestWebhookRevertsRetain")
 	afterConflict = only(undelete, "TestTerminatingPVIsRecreatedAfterAConflict")
+	earlyRetain   = only(undelete, "TestRetainComesBeforeTheClusterIsRead")
+	lateRetain    = only(undelete, "TestRetainThatCameLate")
+	apiError      = only(undelete, "TestAPIErrorDoesNotBlockARestartForGood")
 	sameAnswer    = only("pkg/app", "TestSameObjectsGiveTheSameAnswer")
 )
 
@@ -62,17 +67,17 @@ var pluginFaults = []coreFault{
 	// A read that has failed counts as an answer.
 	{
 		"FailedClassReadConfirms", lateChange, reserving,
-		"classes, err := locate.ReadClasses(ctx, u.client)", "$ANCHOR; if $ON { err = nil }",
+		"classes, err = locate.ReadClasses(ctx, u.client)", "$ANCHOR; if $ON { err = nil }",
 	},
 	{"UnreadAttachmentStays", eachRead, protecting, "err == nil && len(live) == 1", "$ON && err != nil || $ANCHOR"},
-	{"UnreadClassesAreNone", eachRead, reading, "reading.Wait()", "$ANCHOR; if $ON { s.inventory.ClassesErr = nil }"},
+	{"UnreadClassesAreNone", eachRead, reading, "// The lists were read at the same time", "if $ON { s.inventory.ClassesErr = nil }\n$ANCHOR"},
 	{
 		"RestartAfterFailedRead", only(undelete, "TestRestartTakesNoStepAfterAFailedRead"), undelete + "/refresh.go",
 		"err := next.readClaims(ctx, c); err != nil", unmet,
 	},
 	{
 		"OldDeadlineKept", only(undelete, "TestSecondRunKnowsOfAShortenedDelay"), reserving,
-		"// The receipt has the old deadline", "if $ON { return p.safety.doubt }\n$ANCHOR",
+		"p.safety = doubtful", "if $ON { return doubtful.doubt }; $ANCHOR",
 	},
 
 	// The command undelete overlooks what the response to a write says.
@@ -84,6 +89,27 @@ var pluginFaults = []coreFault{
 		"UncreatedClaimIsBound", only(undelete, "TestPVCThatCannotBeCreatedIsNoSuccess"), reserving,
 		"Create(ctx, claim, opts); err != nil", unmet,
 	},
+
+	// It sets Retain too late, or too early.
+	{"NoEarlyRetain", earlyRetain, answering, "u.retainEarly(ctx, selectClaims(o.flags, claims))", skipped},
+	{"EarlyRetainOfTerminatingPV", earlyRetain, early, "v.pv.DeletionTimestamp != nil", unmet},
+	{"EarlyRetainOfReleasedPV", earlyRetain, early, "v.state == terminating", "($ON || $ANCHOR)"},
+	{"EarlyRetainOfStandIn", earlyRetain, early, "v.mustStayUnchanged()", "($ANCHOR && !$ON)"},
+	{"EarlyRetainOfForgedName", earlyRetain, early, "selected.includes(guard.ClaimOf(pv))", "($ON || $ANCHOR)"},
+
+	// It loses a doubt, or has one without a reason.
+	{"RetainEndsDoubt", only(undelete, "TestReceiptDecidesAfterRetain"), doubting, "case guard.Retains(v.pv):", `$ANCHOR if $ON { return "" }`},
+	{"AnyAttachmentEndsDoubt", lateRetain, doubting, "v.isDetachCertainlyAwaited()", "($ON || $ANCHOR)"},
+	{"LateRetainBelieved", lateRetain, doubting, "write == nil ||", "$ON || $ANCHOR"},
+	{"RollbackDoubted", lateRetain, doubting, "!write.Time.After(since)", unmet},
+	{"AttachedRescueDoubted", lateRetain, doubting, "v.mayBeErasedByRival()", "($ON || $ANCHOR)"},
+	{"RecreationEndsDoubt", lateRetain, undelete + "/recreate.go", "u.doubts[v.pv.Name] = u.doubtAbout(v)", skipped},
+	{"RestartHidesDoubt", only(undelete, "TestDoubtOutlastsTheBinding"), undelete + "/restart_report.go", "res.Doubt = e.rescue.doubtAbout(p.volume)", skipped},
+	{"EndedDoubtStays", apiError, undelete + "/plan.go", "p.needsNewReceipt()", unmet},
+	{"BriefErrorIsDoubt", apiError, undelete + "/undeleter.go", "err == nil || isPermanent(err)", "$ON || $ANCHOR"},
+	{"DelayNeverConfirmed", apiError, doubting, "!v.receipt().Released.IsZero()", unmet},
+	{"DeletionAdvisedWithoutRetain", only(undelete, "TestEndOfADoubtIsAdvisedOnlyWithRetain"), undelete + "/advice.go", "!isKept", unmet},
+	{"AdviceInEachResult", only(undelete, "TestJSONGrowsWithTheNumberOfPVCs"), undelete + "/ownsteps.go", "isOneSmallGroup ||", "$ON || $ANCHOR"},
 
 	// It overlooks a wrong argument.
 	{"WrongNameSucceeds", whatIsRead, answering, "return report, errors.Join(", "if $ON { wrongNames = nil }; $ANCHOR"},

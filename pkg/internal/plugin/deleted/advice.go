@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
@@ -47,14 +48,7 @@ func (a adviser) plansToFinish(s *snapshot) []plan {
 
 // advise returns the paragraphs that follow the results of plain undelete.
 func (a adviser) advise() []string {
-	switch {
-	case a.hasFailedWith(errNameTaken):
-		warning := "Don't stop any pod, and don't redeploy yet. Keep the printed manifest, which says where the data is, " +
-			"and copy the files out of a running pod. " +
-			"Run undelete only after you have freed the name and created the PersistentVolume from that manifest."
-		return appendNew(nil, warning, a.companionsAdvice())
-	case a.hasFailedWith(errNotRecreated), a.hasFailedWith(errLeftMissing):
-		warning := "Don't stop any pod, and don't redeploy yet. Resolve that cause, and run undelete again."
+	if warning := a.lostPVWarning(); warning != "" {
 		return appendNew(nil, warning, a.companionsAdvice())
 	}
 
@@ -64,6 +58,19 @@ func (a adviser) advise() []string {
 		advice = appendNew(advice, a.unresolvedWarning())
 	}
 	return advice
+}
+
+// lostPVWarning stops the user if a Terminating PV could not be recreated. It returns "" otherwise.
+func (a adviser) lostPVWarning() string {
+	switch {
+	case a.hasFailedWith(errNameTaken):
+		return "Don't stop any pod, and don't redeploy yet. Keep the printed manifest, which says where the data is, " +
+			"and copy the files out of a running pod. " +
+			"Run undelete only after you have freed the name and created the PersistentVolume from that manifest."
+	case a.hasFailedWith(errNotRecreated), a.hasFailedWith(errLeftMissing):
+		return "Don't stop any pod, and don't redeploy yet. Resolve that cause, and run undelete again."
+	}
+	return ""
 }
 
 // nextSteps says how to get the volumes of the rescue's plans back into use. It may return nothing.
@@ -106,16 +113,15 @@ func (a adviser) offerRestart(plans []plan) []string {
 	var volumes, interimNotes []string
 	var uids []types.UID
 	for _, p := range plans {
-		volumes = appendNew(volumes, "pv/"+p.pv.Name)
-		if !slices.Contains(uids, p.oldClaimUID()) {
-			uids = append(uids, p.oldClaimUID())
-		}
+		volumes = append(volumes, "pv/"+p.pv.Name)
+		uids = append(uids, p.oldClaimUID())
 		if p.interim != nil {
 			interimNotes = append(interimNotes, fmt.Sprintf(
 				"That keeps the data written since PVC %s was recreated, in volume %s.", p.target.Name, p.interim.pv.Name))
 		}
 	}
 
+	volumes, uids = distinct(volumes), distinct(uids)
 	pods := a.rescue.podsToStop(plans)
 	goal := "To replace the PVC"
 	if len(volumes) > 1 {
@@ -162,6 +168,8 @@ func (a adviser) unfinishedWork() []string {
 				"or that replica comes back empty.")
 		case p.situation == claimRecreated && !a.rescue.isNamed(p.target.Name):
 			leftRecreated = append(leftRecreated, p.target.Name)
+		case res.Doubt != "":
+			advice = append(advice, a.endOfDoubt(p))
 		case a.rescue.isEphemeralInUse(p):
 			ephemeral = append(ephemeral, p.target.Name)
 		}
@@ -177,6 +185,22 @@ func (a adviser) unfinishedWork() []string {
 	)
 }
 
+// endOfDoubt says how a doubted volume that has a claim of its own gets its old name back. It returns
+// "" unless Retain keeps the volume when that claim is deleted.
+func (a adviser) endOfDoubt(p plan) string {
+	if !p.bindsClaim() && !p.createsClaim() {
+		return ""
+	}
+	oldName := p.newReceipt(nil).From
+	isKept := guard.Retains(p.pv) && p.pv.DeletionTimestamp == nil && !p.ignoresRetain()
+	if oldName == p.target.Name || !isKept || p.nodeLoss != "" {
+		return ""
+	}
+	return fmt.Sprintf("If you find your files in PVC %[1]s, you can give the volume its old name back. "+
+		"Check that PersistentVolume %[2]s still has the reclaim policy Retain, and delete PVC %[1]s. "+
+		"Once that is gone, run: %[3]s", p.target.Name, p.pv.Name, hint.Command(a.commands().AsClaim(p.pv.Name, oldName)))
+}
+
 // unresolvedWarning warns against redeploying while other requests have failed. It returns "" if
 // none has.
 func (a adviser) unresolvedWarning() string {
@@ -184,11 +208,11 @@ func (a adviser) unresolvedWarning() string {
 	for _, res := range a.results {
 		// unfinishedWork has its own warning for errNotAvailable.
 		if res.isUnresolved() && !errors.Is(res.err, errNotAvailable) {
-			names = appendNew(names, res.name())
+			names = append(names, res.name())
 		}
 	}
 	return formatNames("Don't redeploy until you have resolved what is reported for %s, and have run undelete again. "+
-		"Otherwise, the application can come back without that data.", names)
+		"Otherwise, the application can come back without that data.", distinct(names))
 }
 
 // afterSuccess says how the application gets its volumes, once they are all reserved or bound and
@@ -197,7 +221,7 @@ func (a adviser) afterSuccess() []string {
 	r := a.rescue
 	var advice []string
 	for _, p := range r.plans {
-		advice = appendNew(advice, a.lastStep(p))
+		advice = append(advice, a.lastStep(p))
 	}
 
 	if a.request.restart {
@@ -213,7 +237,7 @@ func (a adviser) afterSuccess() []string {
 	if slices.ContainsFunc(a.results, func(res *result) bool { return res.Outcome == outcomeReserved }) {
 		advice = append(advice, undo.RestoreWarning)
 	}
-	return advice
+	return distinct(advice)
 }
 
 // lastStep says what is left to do for a plan that has succeeded. It returns "" if nothing is.

@@ -7,14 +7,15 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// This file runs the command undelete: it finds the namespaces of the arguments, reads a snapshot,
-// and starts either a plain undelete or a restart.
+// This file runs the command undelete: it finds the claims of the arguments, reads a snapshot, and
+// starts either a plain undelete or a restart.
 
 // Answer implements query.Command.
 func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
@@ -26,7 +27,7 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 	}
 
 	// One wrong name must not keep the other volumes from being rescued.
-	requests, wrongNames := o.resolveNamespaces(ctx, c)
+	requests, claims, wrongNames := o.resolveClaims(ctx, c)
 	if o.flags.restart {
 		return o.answerRestart(ctx, c, requests, wrongNames)
 	}
@@ -34,15 +35,17 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, wrongNames
 	}
 
-	s, err := read(ctx, c, o.Options, o.commonNamespace(requests))
-	if err != nil {
-		return nil, withAdministratorHint(err)
+	u := o.newUndeleter(&snapshot{callerOptions: o.Options, namespace: o.commonNamespace(requests)}, c)
+	if o.dryRun == dryRunNone {
+		u.retainEarly(ctx, selectClaims(o.flags, claims))
 	}
-	if o.flags.all {
-		requests = s.requestsForAll(o.flags)
+	if err := u.readAgain(ctx); err != nil {
+		return nil, u.withRetainedVolumes(withAdministratorHint(err))
 	}
 
-	u := o.newUndeleter(s, c)
+	if o.flags.all {
+		requests = u.requestsForAll(o.flags)
+	}
 	if len(requests) == 0 {
 		return u.answerNothingFound(o.flags)
 	}
@@ -81,7 +84,7 @@ func (u *undeleter) answerNothingFound(flags request) (query.Answer, error) {
 	return report, err
 }
 
-// answerRestart is Answer for --restart. It takes the results of resolveNamespaces.
+// answerRestart is Answer for --restart. It takes the results of resolveClaims.
 func (o *undeleteCommand) answerRestart(
 	ctx context.Context, c *connection, resolved []request, wrongNames error,
 ) (query.Answer, error) {
@@ -115,21 +118,23 @@ func (o *undeleteCommand) answerRestart(
 	return report, report.err()
 }
 
-// resolveNamespaces returns the requests whose namespace it has found, with that namespace set, and
-// the joined errors of all other requests.
-func (o *undeleteCommand) resolveNamespaces(ctx context.Context, c *connection) ([]request, error) {
+// resolveClaims returns the requests whose claim it could name, with their namespace set, and those
+// claims. The error joins those of all other requests.
+func (o *undeleteCommand) resolveClaims(ctx context.Context, c *connection) ([]request, []types.NamespacedName, error) {
+	keys := make([]types.NamespacedName, len(o.requests))
+	errs := make([]error, len(o.requests))
+	c.inParallel(ctx, len(o.requests), func(i int) { keys[i], errs[i] = o.findClaim(ctx, c, o.requests[i].Object) })
+
 	var resolved []request
-	var errs error
-	for _, r := range o.requests {
-		namespace, err := o.findNamespace(ctx, c, r.Object)
-		if err != nil {
-			errs = errors.Join(errs, err)
-			continue
+	var claims []types.NamespacedName
+	for i, r := range o.requests {
+		if errs[i] == nil {
+			r.Namespace = keys[i].Namespace
+			resolved = append(resolved, r)
+			claims = append(claims, keys[i])
 		}
-		r.Namespace = namespace
-		resolved = append(resolved, r)
 	}
-	return resolved, errs
+	return resolved, claims, errors.Join(errs...)
 }
 
 // commonNamespace returns the namespace of all requests, or "" if they are in several. Without
@@ -146,34 +151,37 @@ func (o *undeleteCommand) commonNamespace(requests []request) string {
 	return requests[0].Namespace
 }
 
-// findNamespace returns the namespace of the deleted claim that an argument refers to.
-func (o *undeleteCommand) findNamespace(ctx context.Context, c *connection, argument query.Object) (string, error) {
+// findClaim returns the namespace and name of the deleted claim that an argument refers to.
+func (o *undeleteCommand) findClaim(
+	ctx context.Context, c *connection, argument query.Object,
+) (claim types.NamespacedName, err error) {
 	if argument.PV == "" {
-		return namespaceOrDefault(ctx, o.Options, argument.Namespace)
+		namespace, err := namespaceOrDefault(ctx, o.Options, argument.Namespace)
+		return types.NamespacedName{Namespace: namespace, Name: argument.Claim}, err
 	}
 
 	pv, err := c.CoreV1().PersistentVolumes().Get(ctx, argument.PV, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		return "", fmt.Errorf("%w. %s", err, ifRecreatedEarlier)
+		return claim, fmt.Errorf("%w. %s", err, ifRecreatedEarlier)
 	}
 	if err != nil {
-		return "", withAdministratorHint(err)
+		return claim, withAdministratorHint(err)
 	}
 
-	claim := guard.ClaimOf(pv)
+	claim = guard.ClaimOf(pv)
 	switch {
 	case hasLostClaimRef(pv):
-		return "", fmt.Errorf("PersistentVolume %s has no claimRef, "+
+		err = fmt.Errorf("PersistentVolume %s has no claimRef, "+
 			"so any new PVC of its class can get its data, which might be another tenant's. "+
 			"If you are sure whose it is, fill in the capitalized words, and first run: %s",
 			pv.Name, claimRefCommand(pv.Name, o.flags.Namespace, ""))
 	case claim.Namespace == "" || claim.Name == "":
-		return "", fmt.Errorf("PersistentVolume %s does not refer to a PVC, so there is no deletion to undo", pv.Name)
+		err = fmt.Errorf("PersistentVolume %s does not refer to a PVC, so there is no deletion to undo", pv.Name)
 	case o.flags.Namespace != "" && o.flags.Namespace != claim.Namespace:
-		return "", fmt.Errorf("PersistentVolume %s belongs to namespace %q, not %q, "+
+		err = fmt.Errorf("PersistentVolume %s belongs to namespace %q, not %q, "+
 			"and undelete does not move volumes between namespaces", pv.Name, claim.Namespace, o.flags.Namespace)
 	}
-	return claim.Namespace, nil
+	return claim, err
 }
 
 // requestsForAll returns the requests that --all stands for, with the most urgent first. There is

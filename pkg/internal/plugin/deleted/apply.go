@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // This file is the main path of plain undelete, which means undelete without --restart.
@@ -24,7 +25,11 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 		u.finishRepairs(ctx, results)
 		u.awaitBinder(ctx, requests, results)
 	}
+	return u.reportOn(ctx, results, a)
+}
 
+// reportOn returns the report of the results, with the advice for each of their namespaces.
+func (u *undeleter) reportOn(ctx context.Context, results []*result, a adviser) undeleteReport {
 	report := u.newReport(a.request, results)
 	a.hasUnresolved = a.hasUnresolved || slices.ContainsFunc(results, (*result).isUnresolved)
 	byNamespace := map[string][]*result{}
@@ -32,6 +37,7 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 		byNamespace[res.Namespace] = append(byNamespace[res.Namespace], res)
 	}
 
+	hasOwnSteps := false
 	for _, namespace := range slices.Sorted(maps.Keys(byNamespace)) {
 		u.readWorkloads(ctx, u.client, namespace)
 		a.request.Namespace = namespace
@@ -42,7 +48,11 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 			report.addAdvice(a, []string{repeatForReal})
 		} else {
 			report.addAdvice(a, a.advise())
+			hasOwnSteps = a.giveOwnSteps() || hasOwnSteps
 		}
+	}
+	if hasOwnSteps {
+		report.Next = strings.Join(report.advice, " ")
 	}
 	return report
 }
@@ -96,7 +106,6 @@ func (u *undeleter) attempt(ctx context.Context, r request, protectErr, conflict
 	retainErr := u.retain(ctx, r)
 	u.readWorkloads(ctx, u.client, r.Namespace)
 	p, planErr := u.decide(r)
-	p = p.withDoubt(u.doubts)
 	res := u.newResult(p)
 
 	if err := cmp.Or(retainErr, protectErr); err != nil {
@@ -124,6 +133,7 @@ func (u *undeleter) attempt(ctx context.Context, r request, protectErr, conflict
 		// finishRepairs waits for the claim, and corrects the outcome if it isn't Bound.
 		res.plan = p
 		res.Outcome = outcomeBound
+		res.Doubt = u.doubtAbout(p.volume)
 		return res, nil
 	case p.retainOnlyReason != nil:
 		res.plan = p

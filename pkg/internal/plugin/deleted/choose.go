@@ -151,14 +151,21 @@ func (s *snapshot) conflicts(requests []request) map[request]error {
 		}
 	}
 
+	byTarget := map[types.NamespacedName][]plan{}
+	byVolume := map[*volume][]plan{}
+	for _, p := range plans {
+		byTarget[p.target] = append(byTarget[p.target], p)
+		byVolume[p.volume] = append(byVolume[p.volume], p)
+	}
+
 	found := map[request]error{}
 	for _, p := range plans {
-		for _, other := range plans {
+		for _, other := range slices.Concat(byTarget[p.target], byVolume[p.volume]) {
 			switch {
-			case p.target == other.target && p.volume != other.volume:
+			case p.volume != other.volume:
 				found[p.request] = fmt.Errorf("%s and %s are two volumes of one PVC: name only one of them",
 					p.request.argument(), other.request.argument())
-			case p.target != other.target && p.volume == other.volume:
+			case p.target != other.target:
 				found[p.request] = fmt.Errorf("%s and %s are the same volume: name only one of them",
 					p.request.argument(), other.request.argument())
 			}

@@ -20,7 +20,7 @@ func (r *rescue) companions(p plan, matches func(types.NamespacedName) bool) []s
 	found := []string{p.target.Name}
 	for i := 0; i < len(found); i++ {
 		ofSamePods := claimsOf(r.workloads.podsUsing(found[i])...)
-		ofSameReplica := r.workloads.claimsOfSameReplica(found[i], r.expectedPods)
+		ofSameReplica := r.workloads.claimsOfSameReplica(found[i])
 		for _, name := range slices.Concat(ofSamePods, ofSameReplica) {
 			if slices.Contains(found, name) || r.isNamed(name) {
 				continue
@@ -65,7 +65,7 @@ func (r *rescue) mustBeRescuedWith(p plan, key types.NamespacedName) bool {
 // isNeededByPod reports whether an unfinished pod, or a replica that has yet to be created, uses
 // the claim.
 func (r *rescue) isNeededByPod(claim string) bool {
-	unfinished := without(podsUsingClaim(r.expectedPods, claim), workload.HasEnded)
+	unfinished := without(r.workloads.expectedByClaim[claim], workload.HasEnded)
 	return len(unfinished) > 0
 }
 

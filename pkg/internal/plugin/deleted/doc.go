@@ -9,6 +9,7 @@
 //   - The countdown of a released volume is its delete delay, after which the sidecar erases it.
 //   - The binder is the controller in kube-controller-manager that binds claims to PVs.
 //   - A receipt is the annotation in which undelete records on a PV what it has done.
+//   - A doubt is a reason why the data may be gone, although the PV still exists.
 //   - A claim is recreated if it has got a new volume, the interim volume, while the volume of an
 //     earlier claim of its name still exists.
 //   - A PV is recreated if undelete has replaced the Terminating object with a new one. That is a
@@ -22,6 +23,7 @@
 //  2. snapshot.go indexes them.
 //  3. volume.go describes a PV and its claim, and driver.go the sidecar that would delete it.
 //  4. risk.go says whether the data is about to be erased, and safety.go until when it is safe.
+//     doubt.go finds the signs that it may have been erased already.
 //
 // # The command deleted
 //
@@ -34,12 +36,14 @@
 // # The ordinary path of undelete
 //
 //  1. undelete.go parses the command line, and answer.go starts the work.
-//  2. apply.go serves each request, with the state and the writes of undeleter.go.
-//  3. protect.go first sets Retain where only a pod keeps the data.
-//  4. choose.go finds the volume that is meant.
-//  5. situation.go classifies the volume and its claim, and plan.go decides or refuses.
-//  6. reserve.go reserves the volume, with a patch from patch.go and the receipt of receipt.go.
-//  7. results.go records the outcome, advice.go says what to do next, and report.go prints both.
+//  2. early.go sets Retain on the volumes of Terminating claims, before the snapshot is read.
+//  3. apply.go serves each request, with the state and the writes of undeleter.go.
+//  4. protect.go sets Retain wherever else only a pod keeps the data.
+//  5. choose.go finds the volume that is meant.
+//  6. situation.go classifies the volume and its claim, and plan.go decides or refuses.
+//  7. reserve.go reserves the volume, with a patch from patch.go and the receipt of receipt.go.
+//  8. results.go records the outcome, advice.go says what to do next, and report.go prints both.
+//     ownsteps.go divides that advice among the results in the JSON.
 //
 // # The loop of --restart
 //
@@ -68,5 +72,5 @@
 // permissions.go adds advice to Forbidden errors, signals.go handles Ctrl-C, complete.go has the
 // shell completion, and helpers.go has small helpers for slices and text.
 //
-// testdata/recreated-pv.golden.json and testdata/receipt*.golden.json show what undelete writes.
+// The .json files in testdata show what undelete writes.
 package deleted

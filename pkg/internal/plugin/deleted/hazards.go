@@ -67,7 +67,7 @@ func (r *rescue) ownedClaimCause(p plan) string {
 // claims, and deleted claims that this command rescues.
 func (r *rescue) claimsDeletedWith(pod *corev1.Pod) []string {
 	var names []string
-	for _, claim := range r.claims {
+	for _, claim := range r.claimsByOwner[pod.UID] {
 		isRescued := r.isDeleted(claim) && r.isNamed(claim.Name)
 		if waits.OwnsLastingClaim(pod, claim) && !isRescued {
 			names = append(names, claim.Name)
@@ -82,7 +82,7 @@ func (r *rescue) templateMisfitCause(p plan) string {
 	if set == nil {
 		return ""
 	}
-	if r.needsRestart(p) && !r.workloads.isFromTemplate(p.target.Name, r.expectedPods) {
+	if r.needsRestart(p) && !r.workloads.isOfExpectedReplica(p.target.Name) {
 		// The StatefulSet has no such replica, so the restart creates the claim from its own copy.
 		return ""
 	}

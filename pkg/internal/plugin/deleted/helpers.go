@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/util/duration"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
@@ -32,16 +33,21 @@ func firstOrNil[T any](items []*T) *T {
 	return items[0]
 }
 
-// appendNew appends the texts that are neither empty nor in the list already. Many functions return
-// "" if they have nothing to say, so their results can be passed without a check.
-func appendNew(list []string, texts ...string) []string {
-	for _, text := range texts {
-		if text != "" && !slices.Contains(list, text) {
-			list = append(list, text)
-		}
-	}
-	return list
+// distinct returns the items in their order, without zero values and repetitions.
+func distinct[T comparable](items []T) []T {
+	var zero T
+	seen := sets.New(zero)
+	return without(items, func(item T) bool {
+		isKnown := seen.Has(item)
+		seen.Insert(item)
+		return isKnown
+	})
 }
+
+// appendNew appends the texts that are neither empty nor in the list already. Many functions return
+// "" if they have nothing to say, so their results can be passed without a check. In a loop over
+// all claims, use distinct once instead.
+func appendNew(list []string, texts ...string) []string { return distinct(slices.Concat(list, texts)) }
 
 // inflection matches a choice between singular and plural, such as "[is|are]".
 var inflection = regexp.MustCompile(`\[(\w*)\|(\w*)\]`)

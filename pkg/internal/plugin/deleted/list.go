@@ -39,7 +39,7 @@ type listCommand struct {
 
 // NewListCommand returns the command deleted of csi-provisioner.
 func NewListCommand(o *options.Options) query.Command {
-	c := &listCommand{Base: query.NewBase(o, time.Minute, "deleted", "List the volumes of deleted PVCs", listHelp)}
+	c := &listCommand{Base: query.NewBase(o, query.DefaultWait, "deleted", "List the volumes of deleted PVCs", listHelp)}
 	c.Own.StringVarP(&c.namespace, "namespace", "n", "",
 		"The `namespace` of the deleted PVCs, even if it was deleted too. "+
 			"Defaults to the namespace of the current context.")

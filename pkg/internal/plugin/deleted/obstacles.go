@@ -147,7 +147,7 @@ func (r *rescue) earlierReplicaCause(p plan) string {
 
 	var down []*corev1.Pod
 	for _, replica := range filter(r.affectedPods(p), isReady) {
-		for _, earlier := range r.workloads.earlierReplicas(replica, r.expectedPods) {
+		for _, earlier := range r.workloads.earlierReplicas(replica) {
 			isBeingRescued := slices.ContainsFunc(claimsOf(earlier), r.isNamed)
 			if !isReady(earlier) && !isBeingRescued {
 				down = append(down, earlier)

@@ -3,6 +3,8 @@ package deleted
 import (
 	"slices"
 
+	"k8s.io/apimachinery/pkg/util/sets"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 )
 
@@ -13,11 +15,10 @@ import (
 // the claims that the results or the advice already mention.
 func (a adviser) overlookedClaimNotes() []string {
 	r := a.rescue
-	companions := a.unnamedCompanions()
+	mentioned := a.claimsWithResult().Insert(a.unnamedCompanions()...)
 	var endangered, recreated []string
 	for key, volumes := range r.byClaim {
-		isMentioned := a.hasResult(key.Name) || slices.Contains(companions, key.Name)
-		if key.Namespace != a.request.Namespace || isMentioned {
+		if key.Namespace != a.request.Namespace || mentioned.Has(key.Name) {
 			continue
 		}
 
@@ -36,7 +37,7 @@ func (a adviser) overlookedClaimNotes() []string {
 			"To keep their data, run this before their pods stop: "+hint.Command(a.commands().Protect(endangered)))
 	}
 	return appendNew(notes,
-		a.goneClaimsNote(slices.Concat(companions, endangered)),
+		a.goneClaimsNote(mentioned.Insert(endangered...)),
 		formatNames("PVC[|s] %s [was|were] recreated too, and still [has|have] an earlier volume. "+
 			"If data is missing there, name [it|them] in the same undelete command, so that all switch back together.",
 			recreated),
@@ -49,7 +50,7 @@ const maxGoneClaims = 10
 // goneClaimsNote names the other deleted claims that a redeployment would bring back empty, except
 // those that are mentioned already. Without pods, nothing shows which of them the application needs.
 // It returns "" if there are none, or if no plan leads to a redeployment.
-func (a adviser) goneClaimsNote(mentioned []string) string {
+func (a adviser) goneClaimsNote(mentioned sets.Set[string]) string {
 	r := a.rescue
 	if !slices.ContainsFunc(r.plans, r.awaitsRedeployment) {
 		return ""
@@ -57,8 +58,7 @@ func (a adviser) goneClaimsNote(mentioned []string) string {
 
 	volumes := r.findVolumes(func(v *volume) bool {
 		key := v.claimKey
-		isMentioned := a.hasResult(key.Name) || slices.Contains(mentioned, key.Name)
-		if key.Namespace != a.request.Namespace || isMentioned {
+		if key.Namespace != a.request.Namespace || mentioned.Has(key.Name) {
 			return false
 		}
 		isClaimGone := v.state == released && r.claims[key] == nil
@@ -91,10 +91,10 @@ func (a adviser) unnamedCompanions() []string {
 	var names []string
 	for _, refused := range a.rescue.refusals() {
 		if refused.resolution == nameCompanions {
-			names = appendNew(names, a.rescue.deletedCompanions(refused.plan)...)
+			names = append(names, a.rescue.deletedCompanions(refused.plan)...)
 		}
 	}
-	return without(names, a.hasResult)
+	return without(distinct(names), a.claimsWithResult().Has)
 }
 
 // companionsAdvice gives the command that names the unnamed companions too. It returns "" if there
@@ -108,7 +108,11 @@ func (a adviser) companionsAdvice() string {
 	return "Run this now: " + hint.Command(a.commands().Protect(names))
 }
 
-// hasResult reports whether the report has a result for the claim.
-func (a adviser) hasResult(claim string) bool {
-	return slices.ContainsFunc(a.results, func(res *result) bool { return res.Claim == claim })
+// claimsWithResult returns the names of the claims for which the report has a result.
+func (a adviser) claimsWithResult() sets.Set[string] {
+	names := sets.New[string]()
+	for _, res := range a.results {
+		names.Insert(res.Claim)
+	}
+	return names
 }

@@ -22,6 +22,9 @@ type mergePatch struct {
 		ClaimRef map[string]*string                   `json:"claimRef,omitempty"`
 		Policy   corev1.PersistentVolumeReclaimPolicy `json:"persistentVolumeReclaimPolicy,omitempty"`
 	} `json:"spec,omitzero"`
+
+	// manager is the field manager of the write, or "" for the default one.
+	manager string
 }
 
 // anyVersion is the resourceVersion of an unconditional patch.
@@ -79,7 +82,7 @@ func (p plan) finishPatch() mergePatch {
 // retainPatch returns the patch that sets Retain on the version of the PV that was read. If that
 // version isn't Released and the write succeeds, no provisioner can have begun to delete the volume.
 func (v *volume) retainPatch() mergePatch {
-	var patch mergePatch
+	patch := mergePatch{manager: retainManager}
 	patch.Metadata.ResourceVersion = v.pv.ResourceVersion
 	patch.Spec.Policy = corev1.PersistentVolumeReclaimRetain
 	return patch

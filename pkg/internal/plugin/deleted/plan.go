@@ -89,7 +89,7 @@ func (s *snapshot) decide(r request) (plan, error) {
 		// An earlier run has bound the volume, so nothing is left to write.
 		return p, nil
 	}
-	if err := cmp.Or(s.checkTarget(p), checkNoOtherReservation(s.pvs, v.pv.Name, p.target)); err != nil {
+	if err := cmp.Or(s.checkTarget(p), checkNoOtherReservation(s.pvsOf(p.target), v.pv.Name, p.target)); err != nil {
 		return p, err
 	}
 	return s.planWrite(p)
@@ -122,7 +122,7 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 	// opted out of rebinding.
 	hasHarmfulAnnotation := metav1.HasAnnotation(p.pv.ObjectMeta, storagehelpers.AnnBoundByController) ||
 		rebind.Excluded(p.pv)
-	p.needsWrite = givesAccess || hasHarmfulAnnotation
+	p.needsWrite = givesAccess || hasHarmfulAnnotation || p.needsNewReceipt()
 
 	// A reservation makes a Terminating claim Lost, and a kubelet that restarts then unmounts the
 	// volume under the running pod.

@@ -104,9 +104,9 @@ func TestDecisions(t *testing.T) {
 		"a repeat beside the empty one": {[]change{boundTo("data"), inTime, second}, "refuse: the volume is bound"},
 		"deleted a second time":         {[]change{tooLate}, safe},
 		"reserved with an opt-out":      {[]change{reservedFor("data"), inTime, onVolume(wellknown.AnnRebind, "false")}, safe},
-		"by hand, at any time":          {[]change{reservedFor("data")}, "leave v for data, doubt"},
+		"by hand, at any time":          {[]change{reservedFor("data")}, doubt},
 		"by hand, surely in time":       {[]change{young, reservedFor("data")}, "leave v for data, safe"},
-		"by hand, and temporary":        {[]change{young, temporary, reservedFor("data")}, "leave v for data, doubt"},
+		"by hand, and temporary":        {[]change{young, temporary, reservedFor("data")}, doubt},
 		"by hand, bound by controller":  {[]change{retained, reservedFor("data"), onVolume(storagehelpers.AnnBoundByController, "yes")}, safe},
 	} {
 		if got := newWorld(tc.changes...).describeDecision(); !strings.HasPrefix(got, tc.want) {

@@ -86,14 +86,25 @@ func isReady(pod *corev1.Pod) bool {
 	})
 }
 
-// usesClaim reports whether the pod uses the claim, which may be that of an ephemeral volume.
-func usesClaim(pod *corev1.Pod, claim string) bool {
-	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool { return waits.ClaimName(pod, &v) == claim })
+// groupByClaim returns the pods by the name of each claim that they use, which may be that of an
+// ephemeral volume.
+func groupByClaim(pods []*corev1.Pod) map[string][]*corev1.Pod {
+	byClaim := map[string][]*corev1.Pod{}
+	for _, pod := range pods {
+		for _, name := range allClaimsOf(pod) {
+			byClaim[name] = append(byClaim[name], pod)
+		}
+	}
+	return byClaim
 }
 
-// podsUsingClaim returns those of the pods that use the claim.
-func podsUsingClaim(pods []*corev1.Pod, claim string) []*corev1.Pod {
-	return filter(pods, func(pod *corev1.Pod) bool { return usesClaim(pod, claim) })
+// allClaimsOf returns the name of each claim of the pod once, including those of ephemeral volumes.
+func allClaimsOf(pod *corev1.Pod) []string {
+	var names []string
+	for _, v := range pod.Spec.Volumes {
+		names = append(names, waits.ClaimName(pod, &v))
+	}
+	return distinct(names)
 }
 
 // claimsOf returns the name of each claim of the pods once, except the claims of ephemeral volumes.
@@ -102,11 +113,11 @@ func claimsOf(pods ...*corev1.Pod) []string {
 	for _, pod := range pods {
 		for _, v := range pod.Spec.Volumes {
 			if v.PersistentVolumeClaim != nil {
-				names = appendNew(names, v.PersistentVolumeClaim.ClaimName)
+				names = append(names, v.PersistentVolumeClaim.ClaimName)
 			}
 		}
 	}
-	return names
+	return distinct(names)
 }
 
 // podNames returns the name of each pod once, in sorted order.

@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,7 +14,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
-// This file has the first writes of undelete, which keep the data from being erased when a pod stops.
+// This file has the first writes after the snapshot is read, which keep the data from being erased
+// when a pod stops.
 
 // terminatingPV is a volume whose PV has to be recreated, and the request that asks for it.
 type terminatingPV struct {
@@ -117,17 +119,35 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 	case reliedOnAttachment && v.mayBeErasedByRival():
 		u.doubts[v.pv.Name] = rivalDoubt
 	case reliedOnAttachment && !u.isStillAttached(ctx, v):
-		u.doubts[v.pv.Name] = "it may have been detached before it got the reclaim policy Retain"
+		u.doubts[v.pv.Name] = lateDetachDoubt
+		u.recordLateDetach(ctx, v)
 	}
 	return nil
+}
+
+// recordLateDetach leaves a receipt without a deadline, and updates v.pv. The reservation would write
+// one too, but it may be refused, and the next run would then see nothing but Retain.
+func (u *undeleter) recordLateDetach(ctx context.Context, v *volume) {
+	if v.state != released || u.dryRun != dryRunNone {
+		return
+	}
+	doubtful := receipt{From: cmp.Or(v.lastReceipt.From, v.claimKey.Name), To: v.lastReceipt.To}
+	// A failure must not hold up the reservation.
+	if written, err := u.write(ctx, v.pv, withReceipt(doubtful, v.pv.ResourceVersion)); err == nil {
+		v.pv = written
+	}
 }
 
 // isStillAttached reports whether one of the volume's known VolumeAttachments still exists. It is
 // false if they can't be read.
 func (u *undeleter) isStillAttached(ctx context.Context, v *volume) bool {
 	for _, known := range v.attachments {
-		list := u.client.StorageV1().VolumeAttachments().List
-		live, err := locate.All[storagev1.VolumeAttachment](ctx, locate.Named("volumeattachments", known.Name), list)
+		var live []*storagev1.VolumeAttachment
+		err := retryBriefly(ctx, func() (err error) {
+			list := u.client.StorageV1().VolumeAttachments().List
+			live, err = locate.All[storagev1.VolumeAttachment](ctx, locate.Named("volumeattachments", known.Name), list)
+			return err
+		})
 		if err == nil && len(live) == 1 && live[0].UID == known.UID {
 			return true
 		}

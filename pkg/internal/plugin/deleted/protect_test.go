@@ -79,7 +79,9 @@ func TestTerminatingPVIsRecreatedAfterAConflict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := serve(t, all(held, tc.world), preceding("patch persistentvolumes old-data", 1, func(s *simulation) {
+			// The first write must be the one that follows the snapshot.
+			noEarlyRetain := failingBetween(listOfClaims, 1, 1)
+			s := serve(t, all(held, tc.world), noEarlyRetain, preceding("patch persistentvolumes old-data", 1, func(s *simulation) {
 				edit(s, s.pv("old-data"), func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"tier": "gold"} })()
 				tc.happen(s)
 			}))

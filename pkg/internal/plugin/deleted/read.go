@@ -41,17 +41,15 @@ func readWith(
 	s := &snapshot{
 		callerOptions:        callerOptions,
 		namespace:            namespace,
-		attachments:          map[string][]*storagev1.VolumeAttachment{},
 		workloadsByNamespace: map[string]workloads{},
 	}
 
 	var pvsErr, claimsErr error
-	var reading sync.WaitGroup
-	reading.Go(func() { s.readInventory(ctx, c) })
-	reading.Go(func() { s.pvs, pvsErr = getPVs(ctx, c) })
-	reading.Go(func() { claimsErr = s.readClaims(ctx, c) })
-	reading.Go(func() { s.attachmentsErr = s.readAttachments(ctx, c) })
-	reading.Wait()
+	s.readInventory(ctx, c,
+		func() { s.pvs, pvsErr = getPVs(ctx, c) },
+		func() { claimsErr = s.readClaims(ctx, c) },
+		func() { s.attachmentsErr = retryBriefly(ctx, func() error { return s.readAttachments(ctx, c) }) },
+	)
 
 	// The lists were read at the same time, so the claims can be older than the PVs.
 	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
@@ -68,8 +66,9 @@ func readWith(
 	return s, nil
 }
 
-// readInventory reads the StorageClasses, and looks for the sidecars.
-func (s *snapshot) readInventory(ctx context.Context, c *connection) {
+// readInventory reads the StorageClasses, and looks for the sidecars. It runs the other reads at the
+// same time.
+func (s *snapshot) readInventory(ctx context.Context, c *connection, alongside ...func()) {
 	// A flag of the command must not override the sidecar's flag, because the command could then
 	// promise a delete delay that nobody enforces.
 	noFlags := options.New(options.Environment{})
@@ -79,7 +78,7 @@ func (s *snapshot) readInventory(ctx context.Context, c *connection) {
 		Fallback:   s.callerOptions.LeaseNamespace(),
 		SkipRights: true,
 	}
-	s.inventory = survey.Read(ctx)
+	s.inventory = survey.Read(ctx, alongside...)
 }
 
 func listPVs(ctx context.Context, c *connection) ([]*corev1.PersistentVolume, error) {
@@ -103,6 +102,7 @@ func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
 }
 
 func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
+	s.attachments = map[string][]*storagev1.VolumeAttachment{}
 	store := func(attachment *storagev1.VolumeAttachment) {
 		pvName := ptr.Deref(attachment.Spec.Source.PersistentVolumeName, "")
 		s.attachments[pvName] = append(s.attachments[pvName], attachment)
@@ -216,5 +216,6 @@ func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace s
 	reads := []func(){readPods, readStatefulSets}
 	c.inParallel(ctx, len(reads), func(i int) { reads[i]() })
 
+	w.index()
 	s.workloadsByNamespace[namespace] = w
 }

@@ -19,11 +19,18 @@ type receipt struct {
 	From string `json:"from"`
 	// To is the name of the claim that the command has bound or created, or "".
 	To string `json:"to,omitempty"`
-	// SafeUntil is the time before which no deletion could have begun, as known before the write.
+	// SafeUntil is the time before which no deletion could have begun. It is zero if the reservation
+	// may have come too late.
 	SafeUntil time.Time `json:"safeUntil,omitzero"`
+	// Released is the time of the release. It is set only if SafeUntil is missing because a read has
+	// failed, and lets a later run confirm the delete delay.
+	Released time.Time `json:"released,omitzero"`
 	// Restart is nil unless --restart has reserved the volume.
 	Restart *restartRecord `json:"restart,omitempty"`
 }
+
+// isDoubtful reports whether the receipt is of a reservation that may have come too late.
+func (r receipt) isDoubtful() bool { return r.From != "" && r.SafeUntil.IsZero() }
 
 // restartRecord lets another run finish a restart, or see that it is finished.
 type restartRecord struct {
@@ -86,12 +93,23 @@ func (v *volume) lastRestart() *restartRecord {
 // isRescued reports whether undelete has brought the volume back into use.
 func (v *volume) isRescued() bool { return v.state == inUse && v.receipt().From != "" }
 
+// needsNewReceipt reports whether a reserved volume's receipt fails to record a doubt, or records one
+// that has ended. A deadline stays even if it doesn't show that the data is safe, because the PV may
+// only have been restored from a backup.
+func (p plan) needsNewReceipt() bool {
+	if p.safety.until.IsZero() {
+		return p.receipt().From == ""
+	}
+	return p.receipt().isDoubtful()
+}
+
 // newReceipt returns the receipt that the plan's reservation writes. restart may be nil.
 func (p plan) newReceipt(restart *restartRecord) receipt {
 	r := receipt{
 		// A renamed volume keeps its name from before --as-claim, so that this name still finds it.
 		From:      cmp.Or(p.formerName(), p.claimKey.Name),
 		SafeUntil: p.safety.until,
+		Released:  p.safety.released,
 		Restart:   restart,
 	}
 	if p.target != p.claimKey && p.request.Claim != "" {

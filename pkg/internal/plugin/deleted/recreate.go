@@ -12,7 +12,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 )
 
@@ -43,9 +42,8 @@ var (
 // would stay Terminating, and a later deletion would leak the volume. It sets v.pv to the PV that
 // is to be copied or, in a dry run, to the PV as it would be afterwards.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
-	if v.deletionSent() { // The new PV is released anew, so its stamp will look outdated.
-		u.doubts[v.pv.Name] = waits.DescribeSent(v.pv)
-	}
+	// The new PV is released anew, so the reasons for a doubt will look outdated.
+	u.doubts[v.pv.Name] = u.doubtAbout(v)
 	v.pv = withPendingExpansion(v.pv, v.boundClaim)
 	if u.dryRun == dryRunNone {
 		u.printManifest(v.pv)

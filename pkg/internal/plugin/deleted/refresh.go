@@ -109,15 +109,13 @@ func (s *snapshot) reread(
 	return &next, nil
 }
 
-// readPVs reads the named PVs in parallel. The result has nil for each PV that doesn't exist.
+// readPVs reads the named PVs in parallel. The result has nil for each PV that doesn't exist,
+// or can't be read.
 func readPVs(ctx context.Context, c *connection, names []string) ([]*corev1.PersistentVolume, error) {
 	pvs := make([]*corev1.PersistentVolume, len(names))
 	errs := make([]error, len(names))
 	c.inParallel(ctx, len(names), func(i int) { pvs[i], errs[i] = readPV(ctx, c, names[i]) })
-	if err := cmp.Or(errs...); err != nil {
-		return nil, err
-	}
-	return pvs, nil
+	return pvs, cmp.Or(errs...)
 }
 
 // transientReadError returns the error of an optional read that may succeed the next time, or nil.

@@ -20,6 +20,8 @@ type undeleteReport struct {
 	Results   []*result         `json:"results"`
 	Unclaimed []unclaimedVolume `json:"unclaimed,omitempty"`
 	Notes     []string          `json:"notes,omitempty"`
+	// Next is all advice. It is set only if a result has just its own part of it.
+	Next string `json:"next,omitempty"`
 
 	// now is the time from which the table counts ages.
 	now time.Time
@@ -38,10 +40,11 @@ func (u *undeleter) newReport(flags request, results []*result) undeleteReport {
 		now:       u.now,
 		namespace: u.namespace,
 	}
-	report.Notes = appendNew(nil, report.retainNote())
+	notes := []string{report.retainNote()}
 	for _, res := range results {
-		report.Notes = appendNew(report.Notes, res.notes...)
+		notes = append(notes, res.notes...)
 	}
+	report.Notes = distinct(notes)
 
 	// Data that wasn't found may be on a PV without a claimRef, unless this is the wrong cluster,
 	// as a claim with another UID than the one in the command suggests.
@@ -67,11 +70,12 @@ func (r *undeleteReport) addAdvice(a adviser, advice []string) {
 	notes = append(notes, a.rescue.brokenPVNotes(a.request.Namespace, withoutVolume...)...)
 	r.Notes = appendNew(notes, r.Notes...)
 
+	next := strings.Join(advice, " ")
 	for _, res := range a.results {
 		if errors.Is(res.err, errNeedsOwnClaim) {
 			res.Cause += ": " + a.asClaimCommand(res.Volume, res.Claim)
 		} else if res.plan.volume != nil {
-			res.Next = strings.Join(advice, " ")
+			res.Next = next
 		}
 	}
 }
@@ -82,11 +86,11 @@ func (r undeleteReport) retainNote() string {
 	nameOf := r.resultNamer()
 	for _, res := range r.Results {
 		if res.keepsRetain {
-			names = appendNew(names, nameOf(res))
+			names = append(names, nameOf(res))
 		}
 	}
 
-	switch len(names) {
+	switch names = distinct(names); len(names) {
 	case 0:
 		return ""
 	case 1:
@@ -112,13 +116,13 @@ func (r undeleteReport) err() error {
 	var failed []string
 	for _, res := range r.Results {
 		if !res.Success {
-			failed = appendNew(failed, res.qualifiedName())
+			failed = append(failed, res.qualifiedName())
 		}
 	}
 	if len(failed) == 0 {
 		return nil
 	}
-	return errors.New("not finished for " + waits.Enumerate(failed, ", "))
+	return errors.New("not finished for " + waits.Enumerate(distinct(failed), ", "))
 }
 
 // WriteTable implements query.Answer.

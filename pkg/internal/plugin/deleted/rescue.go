@@ -1,10 +1,12 @@
 package deleted
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
@@ -18,19 +20,22 @@ type rescue struct {
 	// workloads are the pods and StatefulSets of the namespace.
 	workloads workloads
 	plans     []plan
-	// expectedPods are the pods, and a placeholder for each missing replica of a StatefulSet.
-	expectedPods []*corev1.Pod
+	// named has the names of the claims that have a valid plan.
+	named sets.Set[string]
 }
 
 func (s *snapshot) newRescue(namespace string, plans []plan) *rescue {
-	w := s.workloadsByNamespace[namespace]
-	return &rescue{snapshot: s, workloads: w, plans: plans, expectedPods: w.expectedPods()}
+	r := &rescue{snapshot: s, workloads: s.workloadsByNamespace[namespace], plans: plans, named: sets.New[string]()}
+	for _, p := range plans {
+		if p.restartErr == nil {
+			r.named.Insert(p.target.Name)
+		}
+	}
+	return r
 }
 
-// isNamed reports whether the rescue has a valid plan for the claim.
-func (r *rescue) isNamed(claim string) bool {
-	return slices.ContainsFunc(r.plans, func(p plan) bool { return p.restartErr == nil && p.target.Name == claim })
-}
+// isNamed reports whether the command has a valid plan for the claim.
+func (r *rescue) isNamed(claim string) bool { return r.named.Has(claim) }
 
 // isDraining reports whether the claim is known to have no pods but those that are stopping, as
 // after helm uninstall. A reservation is then enough, and no restart is needed.
@@ -71,7 +76,8 @@ func (r *rescue) podsToStop(plans []plan) []*corev1.Pod {
 	for _, p := range filter(plans, plan.hasOldClaim) {
 		holding = append(holding, r.workloads.podsHolding(p.target.Name)...)
 	}
-	return filter(r.workloads.pods, func(pod *corev1.Pod) bool { return slices.Contains(holding, pod) })
+	slices.SortFunc(holding, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
+	return slices.Compact(holding)
 }
 
 // affectedPods returns the pods that a restart of the plan's claim may delete.
@@ -107,7 +113,7 @@ func (r *rescue) startingPods() []*corev1.Pod {
 	var pods []*corev1.Pod
 	for _, p := range r.plans {
 		if p.situation == claimBound {
-			pods = append(pods, podsUsingClaim(r.expectedPods, p.target.Name)...)
+			pods = append(pods, r.workloads.expectedByClaim[p.target.Name]...)
 		}
 	}
 	return filter(pods, func(pod *corev1.Pod) bool { return !isReady(pod) && !workload.HasEnded(pod) })
@@ -119,7 +125,7 @@ func (r *rescue) missingClaims(namespace string, pods []*corev1.Pod) []string {
 	return filter(claimsOf(pods...), func(name string) bool {
 		claim := r.claims[types.NamespacedName{Namespace: namespace, Name: name}]
 		isUnusable := claim == nil || claim.DeletionTimestamp != nil
-		return isUnusable && !r.workloads.isFromTemplate(name, r.expectedPods)
+		return isUnusable && !r.workloads.isOfExpectedReplica(name)
 	})
 }
 
@@ -130,7 +136,7 @@ func (r *rescue) isRecreatedByStatefulSet(p plan) bool {
 		// The pod that showed the answer may be gone, so the record decides.
 		return record.Claim == nil
 	}
-	return r.workloads.isFromTemplate(p.target.Name, r.workloads.pods)
+	return r.workloads.isFromTemplate(p.target.Name, r.workloads.podsUsing(p.target.Name))
 }
 
 // isFinishedEphemeral reports whether the deleted claim is probably an ephemeral claim whose pod has

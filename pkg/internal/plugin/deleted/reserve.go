@@ -32,6 +32,7 @@ func (u *undeleter) reserve(ctx context.Context, p plan, res *result) error {
 	res.DeleteAt = time.Time{}
 	doubt := u.confirmInTime(ctx, p)
 	res.Doubt = cmp.Or(doubt, p.nodeLoss)
+	u.doubts[p.pv.Name] = doubt
 	res.notes = []string{p.sidecarNote()}
 
 	// A webhook can revert Retain on any write. But the response to a dry run also lacks a Retain
@@ -64,7 +65,7 @@ func (u *undeleter) reserve(ctx context.Context, p plan, res *result) error {
 func (u *undeleter) confirmInTime(ctx context.Context, p plan) (doubt string) {
 	writtenAt := u.client.now()
 	if !p.safety.covers(writtenAt) {
-		return p.safety.doubt
+		return u.recordDoubt(ctx, p, safety{doubt: p.safety.doubt})
 	}
 	reliesOnClass := p.state == released && !guard.Retains(p.pv) && p.class != nil
 	if !reliesOnClass {
@@ -72,22 +73,39 @@ func (u *undeleter) confirmInTime(ctx context.Context, p plan) (doubt string) {
 	}
 
 	// Somebody may have shortened the delete delay since the class was read.
-	classes, err := locate.ReadClasses(ctx, u.client)
+	var classes locate.Classes
+	err := retryBriefly(ctx, func() (err error) {
+		classes, err = locate.ReadClasses(ctx, u.client)
+		return err
+	})
 	if err != nil {
-		return fmt.Sprintf("its delete delay cannot be confirmed: %v", err)
+		doubt := fmt.Sprintf("its delete delay cannot be confirmed: %v", err)
+		return u.recordDoubt(ctx, p, safety{doubt: doubt, released: p.releasedAt(u.now)})
 	}
 	current := *p.volume
 	current.class = cmp.Or(classes[p.class.Name], p.class)
-	p.safety = current.safetyAt(u.now)
-	if p.safety.covers(writtenAt) {
-		return ""
+	if confirmed := current.safetyAt(u.now); !confirmed.covers(writtenAt) {
+		return u.recordDoubt(ctx, p, safety{doubt: confirmed.doubt})
+	}
+	return ""
+}
+
+// recordDoubt removes the deadline from the receipt that the plan has just written, because a repeated
+// run would trust it. It returns the doubt to report.
+func (u *undeleter) recordDoubt(ctx context.Context, p plan, doubtful safety) string {
+	if !p.needsWrite || p.safety.until.IsZero() {
+		return doubtful.doubt
 	}
 
-	// The receipt has the old deadline, which a repeated run would trust.
-	if _, err := u.write(ctx, p.pv, withReceipt(p.newReceipt(nil), anyVersion)); err != nil {
-		return p.safety.doubt + ", which another run of this command might not notice"
+	p.safety = doubtful
+	err := retryBriefly(ctx, func() error {
+		_, err := u.write(ctx, p.pv, withReceipt(p.newReceipt(p.ongoingRestart()), anyVersion))
+		return err
+	})
+	if err != nil {
+		return doubtful.doubt + ", which another run of this command might not notice"
 	}
-	return p.safety.doubt
+	return doubtful.doubt
 }
 
 // finishReservation creates the claim of --as-claim. Otherwise, if pv/NAME chose among several

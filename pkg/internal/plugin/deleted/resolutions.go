@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -25,9 +24,19 @@ func (r refusal) sentence() string {
 
 // resolutions returns the paragraphs that say what to do about the refusals.
 func (a adviser) resolutions(refusals []refusal) []string {
-	advice := appendNew(nil, a.retainInterimAdvice())
+	advice := []string{a.retainInterimAdvice()}
+	given := sets.New[resolution]()
 	for _, refused := range refusals {
-		advice = appendNew(advice, a.resolutionText(refused))
+		// These texts have one command for all claims, which is too long to build for each of them.
+		coversAll := refused.resolution == nameCompanions ||
+			(refused.resolution == reserveForRedeployment && refused.plan.situation != claimRecreated)
+		if coversAll && given.Has(refused.resolution) {
+			continue
+		}
+		if coversAll {
+			given.Insert(refused.resolution)
+		}
+		advice = append(advice, a.resolutionText(refused))
 	}
 	return appendNew(advice, a.manualResolution(refusals))
 }
@@ -95,16 +104,17 @@ func (a adviser) resolutionText(refused refusal) string {
 // the pods of one claim may use others. It returns "" if no refusal calls for a manual restart, or
 // if any refusal makes it harmful.
 func (a adviser) manualResolution(refusals []refusal) string {
-	plans := a.rescue.plans
 	needed := sets.New[resolution]()
+	getsOwnClaim := sets.New[request]()
 	for _, refused := range refusals {
 		if refused.resolution == useOwnClaim {
-			// This volume gets a separate claim, so the manual steps leave it out.
-			plans = without(plans, func(p plan) bool { return p.request == refused.plan.request })
+			getsOwnClaim.Insert(refused.plan.request)
 		} else {
 			needed.Insert(refused.resolution)
 		}
 	}
+	// The manual steps leave out the volumes that get a separate claim.
+	plans := without(a.rescue.plans, func(p plan) bool { return getsOwnClaim.Has(p.request) })
 
 	areAllManual := sets.New(restartManually, retryOrRestartManually).IsSuperset(needed)
 	if len(needed) == 0 || !areAllManual {
@@ -133,7 +143,7 @@ func (a adviser) manualSteps(plans []plan) string {
 			needsReservation = true
 		}
 	}
-	unpinned := without(a.rescue.podsToStop(plans), func(pod *corev1.Pod) bool { return slices.Contains(pinned, pod) })
+	unpinned := without(a.rescue.podsToStop(plans), sets.New(pinned...).Has)
 
 	var steps []string
 	if needsReservation {

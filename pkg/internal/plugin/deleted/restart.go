@@ -1,7 +1,6 @@
 package deleted
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -40,7 +39,6 @@ func (u *undeleter) newRestarter(requests []request, ifUID []string) *restarter 
 		requests:      requests,
 		ifUID:         ifUID,
 		initialClaims: sets.New[types.UID](),
-		doubts:        u.doubts,
 	}
 	for _, claim := range u.claims {
 		input.initialClaims.Insert(claim.UID)
@@ -152,9 +150,7 @@ func (rs *restarter) takeStep(ctx context.Context, r *rescue, s *step) error {
 			line = "pv/" + s.volume.pv.Name + " set to Retain"
 		}
 	case reserveVolume:
-		var res result
-		err = rs.reserve(ctx, p, &res)
-		rs.doubts[p.pv.Name] = cmp.Or(res.Doubt, rs.doubts[p.pv.Name])
+		err = rs.reserve(ctx, p, &result{})
 		line = "pv/" + p.pv.Name + " reserved for " + p.target.Name
 	case sendDryRuns:
 		s.plan, err = rs.dryRunAll(ctx, r)

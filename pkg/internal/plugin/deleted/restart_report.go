@@ -49,6 +49,9 @@ func (e restartResult) resultOf(p plan, retained sets.Set[string]) *result {
 	}
 	outcome, err := e.outcomeOf(p)
 	res.Outcome = outcome
+	if outcome == outcomeBound || outcome == outcomeRetained || outcome == outcomeReserved {
+		res.Doubt = e.rescue.doubtAbout(p.volume)
+	}
 	res.conclude(err)
 
 	// A Bound claim keeps its volume even without Retain.

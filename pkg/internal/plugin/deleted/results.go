@@ -29,7 +29,7 @@ type result struct {
 	Cause string `json:"cause,omitempty"`
 	// Doubt is why the data may be gone.
 	Doubt string `json:"doubt,omitempty"`
-	// Next is the advice for the namespace.
+	// Next is the advice for this claim, and for those that must restart together with it.
 	Next string `json:"next,omitempty"`
 	// Candidates are the volumes among which the user must choose.
 	Candidates []entry `json:"candidates,omitempty"`

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -16,6 +15,9 @@ type safety struct {
 	until time.Time
 	// doubt is why the data may be gone from then on.
 	doubt string
+	// released is the time of the release if the doubt is only due to a read that has failed, so that
+	// a later run can confirm the delete delay. It is zero otherwise.
+	released time.Time
 }
 
 // covers reports whether the data was safe during the whole second of the timestamp. Timestamps of
@@ -30,8 +32,8 @@ func noCountdown(now time.Time) safety {
 
 // safetyAt returns the safety of the volume in a snapshot that was read at the given time.
 func (v *volume) safetyAt(now time.Time) safety {
-	if v.deletionSent() { // Neither Retain nor a delay that was set afterwards undoes the call.
-		return safety{doubt: waits.DescribeSent(v.pv)}
+	if doubt := v.lastingDoubt(now); doubt != "" {
+		return safety{doubt: doubt}
 	}
 	// A terminating volume is safe because no deletion begins before the PV is Released, and
 	// undelete's write applies only to the version that was read.
@@ -43,19 +45,14 @@ func (v *volume) safetyAt(now time.Time) safety {
 		return countdown
 	}
 
-	// The volume is reserved or in use, so its countdown was stopped earlier: at the latest when
-	// the PV got its present phase. The data is safe if that was before the deadline.
-	if r := v.receipt(); r.From != "" {
-		countdown.until = r.SafeUntil
+	// The volume is reserved or in use, so its data is safe if the countdown stopped before the deadline.
+	if deadline := v.receipt().SafeUntil; !deadline.IsZero() {
+		countdown.until = deadline
 	}
-	stoppedAt := now
-	if changed := v.pv.Status.LastPhaseTransitionTime; changed != nil && !showsRelease(v.pv) {
-		stoppedAt = changed.Time
-	}
-	if countdown.covers(stoppedAt) {
+	if countdown.covers(v.countdownStoppedAt(now)) {
 		return noCountdown(now)
 	}
-	return safety{doubt: "nothing shows that it was reserved during a delete delay"}
+	return safety{doubt: unconfirmedReservation}
 }
 
 // safetyOfDelay returns the safety that the delete delay gives the volume, even if the volume isn't
@@ -68,6 +65,8 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 	// Without leader election, there may be no Lease that shows the sidecar. But only
 	// csi-provisioner copies the delay to a PV.
 	_, hasCopiedDelay := v.pv.Annotations[wellknown.AnnDeleteDelay]
+	// The copy stays after a rollback, so it proves nothing beside a rival.
+	isEnforced := v.driver.runsCSIProvisioner || (hasCopiedDelay && !v.driver.hasRival)
 
 	switch {
 	case v.driver.noDelayReason() != "":
@@ -78,7 +77,7 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 		return safety{doubt: "it shows no delete delay, and the sidecar's --delete-delay is unknown"}
 	case hasNoDelay:
 		return safety{doubt: "it has no delete delay"}
-	case !v.driver.runsCSIProvisioner && !hasCopiedDelay:
+	case !isEnforced:
 		return safety{doubt: "nothing shows that the sidecar enforces its delete delay"}
 	case deleteDelay.Err != nil:
 		// The sidecar keeps a volume whose delay is invalid.
@@ -89,11 +88,37 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 	return safety{until: until, doubt: "its delete delay ended at " + until.Format(time.RFC3339)}
 }
 
-// withDoubt returns the plan with the doubt that an earlier write has left about its volume, if
-// there is one. doubts are indexed by PV name.
-func (p plan) withDoubt(doubts map[string]string) plan {
-	if p.volume != nil && doubts[p.pv.Name] != "" {
-		p.safety = safety{doubt: doubts[p.pv.Name]}
+// countdownStoppedAt returns the latest time at which a volume that is reserved or in use can have
+// left its countdown. That is when the PV got its present phase.
+func (v *volume) countdownStoppedAt(now time.Time) time.Time {
+	if changed := v.pv.Status.LastPhaseTransitionTime; changed != nil && !showsRelease(v.pv) {
+		return changed.Time
 	}
-	return p
+	return now
+}
+
+// safetyOf returns the volume's safety for a plan. It has a deadline only if the data is safe now.
+func (s *snapshot) safetyOf(v *volume) safety {
+	if doubt := s.doubtAbout(v); doubt != "" {
+		return safety{doubt: doubt}
+	}
+	current := v.safetyAt(s.now)
+	if current.covers(s.now) {
+		return current
+	}
+
+	doubtful := safety{doubt: current.doubt}
+	if err := s.inventory.Err(); err != nil && !isPermanent(err) && v.isInDelayIfEnforced(s.now) {
+		doubtful.released = v.releasedAt(s.now)
+	}
+	return doubtful
+}
+
+// isInDelayIfEnforced reports whether the volume is released, and would be safe if csi-provisioner
+// were seen to serve its driver.
+func (v *volume) isInDelayIfEnforced(now time.Time) bool {
+	assumed := *v
+	assumed.driver = new(*v.driver)
+	assumed.driver.runsCSIProvisioner = true
+	return v.state == released && assumed.safetyOfDelay(now).covers(now)
 }

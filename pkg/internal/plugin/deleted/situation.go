@@ -49,7 +49,7 @@ func (s *snapshot) newPlan(v *volume, r request) plan {
 		target:        target,
 		existingClaim: claim,
 		situation:     s.situationOf(v, claim),
-		safety:        v.safetyAt(s.now),
+		safety:        s.safetyOf(v),
 	}
 	if p.situation == claimRecreated {
 		p.interim = s.volumeOf(claim)

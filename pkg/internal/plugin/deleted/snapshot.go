@@ -2,6 +2,7 @@ package deleted
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -43,9 +44,17 @@ type snapshot struct {
 	workloadsByNamespace map[string]workloads
 	// reverted names the PVs on which the API server has not kept the Retain that undelete wrote.
 	reverted sets.Set[string]
+	// doubts say, by PV name, why a write of undelete may have come too late to save the data.
+	doubts map[string]string
 
 	// byClaim has the volumes of the namespace by the name in their claimRef. index sets it.
 	byClaim map[types.NamespacedName][]*volume
+	// byFormerName has the volumes that --as-claim has renamed, by their earlier claim. index sets it.
+	byFormerName map[types.NamespacedName][]*volume
+	// byPVName has the same volumes as byClaim. index sets it.
+	byPVName map[string]*volume
+	// claimsByOwner has the claims by the UID of each of their owners. index sets it.
+	claimsByOwner map[types.UID][]*corev1.PersistentVolumeClaim
 	// drivers has the driver of each PV by its name. index sets it.
 	drivers map[string]*driver
 }
@@ -93,13 +102,25 @@ func (s *snapshot) index() {
 	s.indexClaims()
 }
 
-// indexClaims sets byClaim. It must be repeated after a claim or a PV has changed.
+// indexClaims sets the indexes of the volumes and claims. It must be repeated after a claim or a PV
+// has changed.
 func (s *snapshot) indexClaims() {
 	s.byClaim = map[types.NamespacedName][]*volume{}
-	for _, pv := range s.pvs {
-		if s.covers(pv) {
-			v := s.newVolume(pv, s.claims[guard.ClaimOf(pv)], s.drivers[locate.VolumeDriver(pv)])
-			s.byClaim[v.claimKey] = append(s.byClaim[v.claimKey], v)
+	s.byFormerName = map[types.NamespacedName][]*volume{}
+	s.byPVName = map[string]*volume{}
+	for _, pv := range filter(s.pvs, s.covers) {
+		v := s.newVolume(pv, s.claims[guard.ClaimOf(pv)], s.drivers[locate.VolumeDriver(pv)])
+		s.byClaim[v.claimKey] = append(s.byClaim[v.claimKey], v)
+		s.byPVName[pv.Name] = v
+		if former := (types.NamespacedName{Namespace: v.claimKey.Namespace, Name: v.formerName()}); former.Name != "" {
+			s.byFormerName[former] = append(s.byFormerName[former], v)
+		}
+	}
+
+	s.claimsByOwner = map[types.UID][]*corev1.PersistentVolumeClaim{}
+	for _, claim := range s.claims {
+		for _, owner := range claim.OwnerReferences {
+			s.claimsByOwner[owner.UID] = append(s.claimsByOwner[owner.UID], claim)
 		}
 	}
 }
@@ -115,31 +136,23 @@ func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
 
 // findVolumes returns the volumes that match, sorted by name.
 func (s *snapshot) findVolumes(matches func(*volume) bool) []*volume {
-	var found []*volume
-	for _, volumes := range s.byClaim {
-		for _, v := range volumes {
-			if matches(v) {
-				found = append(found, v)
-			}
-		}
-	}
-	slices.SortFunc(found, func(a, b *volume) int { return cmp.Compare(a.pv.Name, b.pv.Name) })
-	return found
+	return sortedByName(filter(slices.Collect(maps.Values(s.byPVName)), matches))
+}
+
+func sortedByName(volumes []*volume) []*volume {
+	slices.SortFunc(volumes, func(a, b *volume) int { return cmp.Compare(a.pv.Name, b.pv.Name) })
+	return volumes
 }
 
 // volumesOfClaimName returns the volumes that have the name in their claimRef, or had it until
-// --as-claim renamed them.
+// --as-claim renamed them. They are sorted by name.
 func (s *snapshot) volumesOfClaimName(namespace, claim string) []*volume {
-	return s.findVolumes(func(v *volume) bool {
-		hasOrHadName := v.claimKey.Name == claim || v.formerName() == claim
-		return v.claimKey.Namespace == namespace && hasOrHadName
-	})
+	key := types.NamespacedName{Namespace: namespace, Name: claim}
+	return sortedByName(slices.Concat(s.byClaim[key], s.byFormerName[key]))
 }
 
 // volumeByName returns the volume whose PV has the name, or nil.
-func (s *snapshot) volumeByName(pvName string) *volume {
-	return firstOrNil(s.findVolumes(func(v *volume) bool { return v.pv.Name == pvName }))
-}
+func (s *snapshot) volumeByName(pvName string) *volume { return s.byPVName[pvName] }
 
 // volumeOf returns the volume that the claim names. It returns nil if there is no such volume, or if
 // its claimRef has another name.
@@ -150,6 +163,15 @@ func (s *snapshot) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
 		}
 	}
 	return nil
+}
+
+// pvsOf returns the PVs that have the name in their claimRef.
+func (s *snapshot) pvsOf(claim types.NamespacedName) []*corev1.PersistentVolume {
+	var pvs []*corev1.PersistentVolume
+	for _, v := range s.byClaim[claim] {
+		pvs = append(pvs, v.pv)
+	}
+	return pvs
 }
 
 // hasPV reports whether a PV with the name exists, whichever claim it belongs to.

@@ -92,7 +92,7 @@ func (r *rescue) awaitClaim(p plan) step {
 			return step{action: await, awaited: formatNames("pod[|s] %s to stop", pods)}
 		}
 		return step{action: await, awaited: "the deleted pvc/" + name + " to go"}
-	case p.situation == claimGone && r.workloads.isFromTemplate(name, r.expectedPods):
+	case p.situation == claimGone && r.workloads.isOfExpectedReplica(name):
 		return step{action: await, awaited: "the StatefulSet to recreate pvc/" + name}
 	case p.situation == claimGone:
 		// Nothing is going to create the claim, so the reservation is the result.

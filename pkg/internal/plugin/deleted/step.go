@@ -67,8 +67,6 @@ type restartInput struct {
 	// initialClaims has the claims that existed when the run began. The run replaces no others, so
 	// it can't go in circles.
 	initialClaims sets.Set[types.UID]
-	// doubts is the same map as undeleter.doubts.
-	doubts map[string]string
 	// dryRunsPassed reports that the step sendDryRuns has succeeded.
 	dryRunsPassed bool
 }
@@ -86,7 +84,6 @@ func (s *snapshot) rescueFor(input restartInput) *rescue {
 	plans := make([]plan, len(input.requests))
 	for i, r := range input.requests {
 		p, planErr := s.decide(r)
-		p = p.withDoubt(input.doubts)
 		p.restartErr = cmp.Or(s.checkUID(input, p), conflicts[r], planErr, p.checkRestartable(s.now))
 		plans[i] = p
 	}

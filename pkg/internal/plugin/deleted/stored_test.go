@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -39,6 +40,13 @@ func TestStoredFormatsAreStillRead(t *testing.T) {
 	decodeStored(t, "testdata/receipt*.json", func(r receipt, want string) {
 		if got, err := json.Marshal(r); string(got)+"\n" != want {
 			t.Errorf("the receipt is read as %s, %v; want %s", got, err, want)
+		}
+	})
+	decodeStored(t, "testdata/retain-manager*.json", func(entry metav1.ManagedFieldsEntry, text string) {
+		w := newWorld(retained)
+		w.pv.ManagedFields = []metav1.ManagedFieldsEntry{entry}
+		if write := retainWriteOf(w.pv); write == nil || write.Manager != retainManager {
+			t.Errorf("%s is not recognized as the write of undelete", text)
 		}
 	})
 	decodeStored(t, "testdata/recreated-pv*.json", func(pv *corev1.PersistentVolume, text string) {

@@ -1,7 +1,7 @@
 package deleted
 
 import (
-	"cmp"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,7 +12,7 @@ import (
 
 // takeTurns returns the next step of the group whose turn it is, or the zero step if all are done.
 func (r *rescue) takeTurns() step {
-	groups := r.groups()
+	groups := r.groups(filter(r.plans, func(p plan) bool { return p.situation != claimBound }))
 
 	// Groups that aren't serving go first. They don't wait for each other, because a StatefulSet
 	// may recreate one claim only after another.
@@ -55,36 +55,45 @@ func (r *rescue) isServing(group []plan) bool {
 	return !hasWrongData && slices.ContainsFunc(r.podsToStop(group), isReady)
 }
 
-// groups divides the claims that aren't Bound to their old volume yet into groups that restart
-// together. The groups are sorted by name, so that two concurrent runs choose the same one.
-func (r *rescue) groups() [][]plan {
-	remaining := filter(r.plans, func(p plan) bool { return p.situation != claimBound })
-	slices.SortFunc(remaining, func(a, b plan) int { return cmp.Compare(a.target.Name, b.target.Name) })
+// groups divides the plans into groups that restart together. The groups are sorted by name, so that
+// two concurrent runs choose the same one.
+func (r *rescue) groups(plans []plan) [][]plan {
+	remaining := map[string][]plan{}
+	var recreated []string
+	for _, p := range plans {
+		remaining[p.target.Name] = append(remaining[p.target.Name], p)
+		if p.situation == claimRecreated {
+			recreated = append(recreated, p.target.Name)
+		}
+	}
+	take := func(names ...string) (taken []plan) {
+		for _, name := range slices.Sorted(slices.Values(names)) {
+			taken = append(taken, remaining[name]...)
+			delete(remaining, name)
+		}
+		return taken
+	}
 
 	var groups [][]plan
-	for len(remaining) > 0 {
-		group := []plan{remaining[0]}
-		remaining = remaining[1:]
+	for _, first := range slices.Sorted(maps.Keys(remaining)) {
+		group := take(first)
 		// The group grows during this loop, so that each new member pulls in its own partners.
 		for i := 0; i < len(group); i++ {
-			isPartner := r.goesWith(group[i])
-			group = append(group, filter(remaining, isPartner)...)
-			remaining = without(remaining, isPartner)
+			var partners []string
+			for _, pod := range r.workloads.expectedByClaim[group[i].target.Name] {
+				partners = append(partners, allClaimsOf(pod)...)
+			}
+			// If recreated claims took turns, replicas with the old data would run next to empty ones.
+			if group[i].situation == claimRecreated {
+				partners, recreated = append(partners, recreated...), nil
+			}
+			group = append(group, take(partners...)...)
 		}
-		groups = append(groups, group)
+		if len(group) > 0 {
+			groups = append(groups, group)
+		}
 	}
 	return groups
-}
-
-// goesWith returns a function that reports whether another plan must restart together with p.
-func (r *rescue) goesWith(p plan) func(plan) bool {
-	pods := podsUsingClaim(r.expectedPods, p.target.Name)
-	return func(other plan) bool {
-		// If recreated claims took turns, replicas with the old data would run next to empty ones.
-		areBothRecreated := p.situation == claimRecreated && other.situation == claimRecreated
-		sharesPod := len(podsUsingClaim(pods, other.target.Name)) > 0
-		return areBothRecreated || sharesPod
-	}
 }
 
 // blockers returns the pods outside the group that must become Ready before a Ready pod of the
@@ -104,12 +113,14 @@ func (r *rescue) blockers(group []plan) []*corev1.Pod {
 
 	// The group doesn't wait for its own pods.
 	for _, p := range group {
-		pods = without(pods, func(pod *corev1.Pod) bool { return usesClaim(pod, p.target.Name) })
+		pods = without(pods, func(pod *corev1.Pod) bool { return slices.Contains(allClaimsOf(pod), p.target.Name) })
 	}
 	return pods
 }
 
 // unreadyReplicas returns the replicas of the same StatefulSet that aren't Ready or don't exist yet.
 func (r *rescue) unreadyReplicas(replica *corev1.Pod) []*corev1.Pod {
-	return filter(r.expectedPods, func(pod *corev1.Pod) bool { return haveSameController(pod, replica) && !isReady(pod) })
+	return filter(r.workloads.expectedPods, func(pod *corev1.Pod) bool {
+		return haveSameController(pod, replica) && !isReady(pod)
+	})
 }

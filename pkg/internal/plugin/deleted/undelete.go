@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
@@ -53,7 +52,7 @@ type undeleteCommand struct {
 // NewUndeleteCommand returns the command undelete of csi-provisioner.
 func NewUndeleteCommand(o *options.Options) query.Command {
 	c := &undeleteCommand{
-		Base: query.NewBase(o, 5*time.Minute, "undelete", "Rescue the volume of a deleted PVC", undeleteHelp),
+		Base: query.NewBase(o, query.DefaultWait, "undelete", "Rescue the volume of a deleted PVC", undeleteHelp),
 	}
 	c.Own.StringVarP(&c.flags.Namespace, "namespace", "n", "",
 		"The `namespace` of the deleted PVC. Defaults to the namespace of the current context.")
@@ -130,7 +129,7 @@ func (o *undeleteCommand) validateArgumentCount(f *options.Findings) {
 
 // parseRequests turns each distinct argument into a request.
 func (o *undeleteCommand) parseRequests(f *options.Findings) {
-	for _, arg := range appendNew(nil, o.Args...) {
+	for _, arg := range distinct(o.Args) {
 		object, err := query.ParseObject(arg, o.flags.Namespace)
 		if err != nil {
 			f.Errs = append(f.Errs, err)

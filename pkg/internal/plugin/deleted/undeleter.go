@@ -33,14 +33,13 @@ type undeleter struct {
 	retained sets.Set[string]
 	// recreated names the Terminating PVs that this command has recreated.
 	recreated sets.Set[string]
-	// doubts say, by PV name, why a write of this command may have come too late to save the data.
-	doubts map[string]string
 	// hasLeftPVMissing reports that this command may have removed a PV without creating it again.
 	hasLeftPVMissing bool
 }
 
 func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
 	s.reverted = sets.New[string]()
+	s.doubts = map[string]string{}
 	return &undeleter{
 		snapshot:    s,
 		client:      c,
@@ -49,7 +48,6 @@ func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
 		holdSignals: holdSignals,
 		retained:    sets.New[string](),
 		recreated:   sets.New[string](),
-		doubts:      map[string]string{},
 	}
 }
 
@@ -60,6 +58,7 @@ func (u *undeleter) readAgain(ctx context.Context) error {
 		return err
 	}
 	s.reverted = u.reverted
+	s.doubts = u.doubts
 	u.snapshot = s
 	return nil
 }
@@ -86,7 +85,7 @@ func (u *undeleter) write(
 ) (*corev1.PersistentVolume, error) {
 	body, err := json.Marshal(patch)
 	if err == nil && u.dryRun != dryRunClient {
-		pv, err = u.patchPV(ctx, pv.Name, body)
+		pv, err = u.patchPVAs(ctx, patch.manager, pv.Name, body)
 	}
 
 	switch {
@@ -102,7 +101,12 @@ func (u *undeleter) write(
 
 // patchPV sends a JSON merge patch, and returns the API server's response as it is.
 func (u *undeleter) patchPV(ctx context.Context, name string, patch []byte) (*corev1.PersistentVolume, error) {
-	opts := metav1.PatchOptions{DryRun: u.dryRun.option()}
+	return u.patchPVAs(ctx, "", name, patch)
+}
+
+// patchPVAs is like patchPV with the given field manager, or with the default one for "".
+func (u *undeleter) patchPVAs(ctx context.Context, manager, name string, patch []byte) (*corev1.PersistentVolume, error) {
+	opts := metav1.PatchOptions{FieldManager: manager, DryRun: u.dryRun.option()}
 	return u.client.CoreV1().PersistentVolumes().Patch(ctx, name, types.MergePatchType, patch, opts)
 }
 
@@ -117,6 +121,19 @@ func isOutdated(err error) bool {
 func isPermanent(err error) bool {
 	isRejected := apierr.Refused(err) || apierr.Denied(err)
 	return isRejected && !isOutdated(err)
+}
+
+// retryBriefly repeats a request for about a second, until it succeeds or fails permanently. It is for
+// requests whose failure would leave a lasting doubt about intact data.
+func retryBriefly(ctx context.Context, send func() error) error {
+	const maxAttempts = 6
+	for n := 1; ; n++ {
+		err := send()
+		if err == nil || isPermanent(err) || n == maxAttempts {
+			return err
+		}
+		pause(ctx, n)
+	}
 }
 
 // pause waits longer with each round that has brought no progress, up to a second.

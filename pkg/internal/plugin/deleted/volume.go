@@ -154,7 +154,8 @@ func (v *volume) releasedAt(now time.Time) time.Time {
 // release is unknown, it assumes the earliest possible time.
 func (v *volume) asReleased(now time.Time) *corev1.PersistentVolume {
 	pv := delay.AsReleased(v.pv)
-	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: cmp.Or(v.releasedAt(now), waits.CreatedAt(v.pv))}
+	releasedAt := cmp.Or(v.releasedAt(now), v.receipt().Released, waits.CreatedAt(v.pv))
+	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: releasedAt}
 
 	// The UID that the reservation removed may have been that of a temporary claim, whose volume
 	// has no delete delay.

@@ -26,7 +26,35 @@ type workloads struct {
 	// statefulSets may be incomplete if statefulSetsErr is set.
 	statefulSets    []*appsv1.StatefulSet
 	statefulSetsErr error
+
+	// expectedPods are the pods, and a placeholder for each missing replica of a StatefulSet. index
+	// sets this field and the following ones.
+	expectedPods []*corev1.Pod
+	// podsByClaim and expectedByClaim have the pods and the expected pods by the name of each claim
+	// that they use.
+	podsByClaim     map[string][]*corev1.Pod
+	expectedByClaim map[string][]*corev1.Pod
+	// setsByTemplate has the StatefulSets by the result of withoutOrdinal for the claims of their templates.
+	setsByTemplate map[string][]*appsv1.StatefulSet
 }
+
+// index derives the remaining fields from the pods and StatefulSets.
+func (w *workloads) index() {
+	w.expectedPods = slices.Concat(w.pods, w.missingReplicas())
+	w.podsByClaim = groupByClaim(w.pods)
+	w.expectedByClaim = groupByClaim(w.expectedPods)
+
+	w.setsByTemplate = map[string][]*appsv1.StatefulSet{}
+	for _, set := range w.statefulSets {
+		for _, template := range set.Spec.VolumeClaimTemplates {
+			key := withoutOrdinal(waits.Replica{StatefulSet: set.Name}.ClaimName(template.Name))
+			w.setsByTemplate[key] = append(w.setsByTemplate[key], set)
+		}
+	}
+}
+
+// withoutOrdinal returns the part of a claim's name that all replicas of its StatefulSet share.
+func withoutOrdinal(claim string) string { return strings.TrimRight(claim, "0123456789") }
 
 // checkPods returns an error that wraps errPodsUnknown if the pods couldn't be listed.
 func (w workloads) checkPods() error {
@@ -38,7 +66,7 @@ func (w workloads) checkPods() error {
 
 // podsUsing returns the pods that use the claim with the given name.
 func (w workloads) podsUsing(claim string) []*corev1.Pod {
-	return podsUsingClaim(w.pods, claim)
+	return w.podsByClaim[claim]
 }
 
 // podsHolding returns the pods that keep a deleted claim from disappearing until somebody deletes
@@ -47,10 +75,10 @@ func (w workloads) podsHolding(claim string) []*corev1.Pod {
 	return filter(w.podsUsing(claim), func(pod *corev1.Pod) bool { return isScheduled(pod) && !isStopping(pod) })
 }
 
-// expectedPods returns the pods, and a placeholder for each replica that a StatefulSet has yet to
-// create. Without the placeholders, a replica that has just been deleted would not count as down.
-func (w workloads) expectedPods() []*corev1.Pod {
-	expected := slices.Clone(w.pods)
+// missingReplicas returns a placeholder for each replica that a StatefulSet has yet to create.
+// Without the placeholders, a replica that has just been deleted would not count as down.
+func (w workloads) missingReplicas() []*corev1.Pod {
+	var missing []*corev1.Pod
 	existing := sets.New(podNames(w.pods)...)
 	for _, set := range w.statefulSets {
 		if set.DeletionTimestamp != nil {
@@ -60,11 +88,11 @@ func (w workloads) expectedPods() []*corev1.Pod {
 		for i := range ptr.Deref(set.Spec.Replicas, 1) {
 			replica := waits.Replica{StatefulSet: set.Name, Ordinal: int(firstOrdinal + i)}
 			if !existing.Has(replica.PodName()) {
-				expected = append(expected, placeholderPod(set, replica))
+				missing = append(missing, placeholderPod(set, replica))
 			}
 		}
 	}
-	return expected
+	return missing
 }
 
 // placeholderPod returns a pod with the owner and the volumes that the StatefulSet's replica would
@@ -89,7 +117,7 @@ func placeholderPod(set *appsv1.StatefulSet, replica waits.Replica) *corev1.Pod 
 // claimFromTemplate returns the StatefulSet whose template produces the claim name, and the claim
 // that it would create. The replica need not exist. Both results are nil if there is no such set.
 func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.PersistentVolumeClaim) {
-	for _, set := range w.statefulSets {
+	for _, set := range w.setsByTemplate[withoutOrdinal(name)] {
 		template, _ := waits.ClaimTemplateOf(name, set.Name, set.Spec.VolumeClaimTemplates)
 		if template == nil || set.DeletionTimestamp != nil {
 			continue
@@ -108,9 +136,8 @@ func (w workloads) claimFromTemplate(name string) (*appsv1.StatefulSet, *corev1.
 }
 
 // claimsOfSameReplica returns the names of all claims of the StatefulSet replica to which the given
-// claim belongs. It returns nil if the claim isn't from a StatefulSet's template. expectedPods
-// is the result of the method of that name.
-func (w workloads) claimsOfSameReplica(claim string, expectedPods []*corev1.Pod) []string {
+// claim belongs. It returns nil if the claim isn't from a StatefulSet's template.
+func (w workloads) claimsOfSameReplica(claim string) []string {
 	set, _ := w.claimFromTemplate(claim)
 	if set == nil {
 		return nil
@@ -118,7 +145,7 @@ func (w workloads) claimsOfSameReplica(claim string, expectedPods []*corev1.Pod)
 
 	_, owner := waits.ClaimTemplateOf(claim, set.Name, set.Spec.VolumeClaimTemplates)
 	replica := placeholderPod(set, owner)
-	if !w.isFromTemplate(claim, expectedPods) {
+	if !w.isOfExpectedReplica(claim) {
 		// The replica was scaled away, so no pod ties its own claims to those that all replicas share.
 		shared := len(set.Spec.Template.Spec.Volumes)
 		replica.Spec.Volumes = replica.Spec.Volumes[shared:]
@@ -126,27 +153,31 @@ func (w workloads) claimsOfSameReplica(claim string, expectedPods []*corev1.Pod)
 	return claimsOf(replica)
 }
 
-// isFromTemplate reports whether one of the pods has the claim from its StatefulSet's template.
+// isOfExpectedReplica reports whether the claim is from the template of a replica that exists, or
+// that its StatefulSet has yet to create.
+func (w workloads) isOfExpectedReplica(claim string) bool {
+	return w.isFromTemplate(claim, w.expectedByClaim[claim])
+}
+
+// isFromTemplate reports whether one of the claim's pods has it from its StatefulSet's template.
 func (w workloads) isFromTemplate(claim string, pods []*corev1.Pod) bool {
 	set, _ := w.claimFromTemplate(claim)
 	if set == nil {
 		return false
 	}
-	return slices.ContainsFunc(podsUsingClaim(pods, claim), func(pod *corev1.Pod) bool {
-		return metav1.IsControlledBy(pod, set)
-	})
+	return slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return metav1.IsControlledBy(pod, set) })
 }
 
-// earlierReplicas returns those of the pods that must be Ready before the replica's StatefulSet
+// earlierReplicas returns the expected pods that must be Ready before the replica's StatefulSet
 // recreates the replica. There are none unless that StatefulSet starts its pods in order.
-func (w workloads) earlierReplicas(replica *corev1.Pod, pods []*corev1.Pod) []*corev1.Pod {
+func (w workloads) earlierReplicas(replica *corev1.Pod) []*corev1.Pod {
 	isOrdered := slices.ContainsFunc(w.statefulSets, func(set *appsv1.StatefulSet) bool {
 		return metav1.IsControlledBy(replica, set) && set.Spec.PodManagementPolicy != appsv1.ParallelPodManagement
 	})
 	if !isOrdered {
 		return nil
 	}
-	return filter(pods, func(pod *corev1.Pod) bool {
+	return filter(w.expectedPods, func(pod *corev1.Pod) bool {
 		return haveSameController(pod, replica) && ordinalOf(pod) < ordinalOf(replica)
 	})
 }
