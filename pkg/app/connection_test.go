@@ -11,9 +11,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin"
 )
 
 // readingCommands has a command line for each command that needs no driver.
@@ -116,6 +120,15 @@ func TestSidecarLogsNoPasswordOfItsServer(t *testing.T) {
 	got := start(t, "fail", nil, "--master=https://me:s3cret@127.0.0.1:1").wait(t)
 	if !strings.Contains(got.stderr, "--master=https://127.0.0.1:1") || strings.Contains(got.stderr, "s3cret") {
 		t.Errorf("the log is:\n%s", got.stderr)
+	}
+}
+
+func TestEachCommandLeavesTimeForASlowLogin(t *testing.T) {
+	t.Parallel()
+	for _, command := range plugin.Commands(options.New(options.Environment{})) {
+		if base := command.Shared(); base.Wait < 5*time.Minute {
+			t.Errorf("%s waits only %s", base.Name, base.Wait)
+		}
 	}
 }
 
