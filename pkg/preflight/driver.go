@@ -18,26 +18,15 @@ import (
 )
 
 // identifyDriver returns the driver of a workload. The identity's Name is empty if the driver is
-// unknown.
+// unknown. It also returns the inventory of the cluster, or nil if it needed none.
 func (c *command) identifyDriver(
 	ctx context.Context, report *Report, client kubernetes.Interface, deployed *locate.Deployed,
-) driver.Identity {
+) (driver.Identity, *locate.Inventory) {
 	if c.Driver != "" || c.IsSet("csi-address") {
-		return c.checkDriver(ctx, report)
+		return c.checkDriver(ctx, report), nil
 	}
 
 	// The driver can't be asked, because the workload's socket path means nothing on this machine.
-	return driver.Identity{Name: c.inferDriverName(ctx, report, client, deployed)}
-}
-
-// inferDriverName infers the name of a workload's driver from the objects in the cluster, as the
-// command status does. It returns "" if they don't identify one driver.
-func (c *command) inferDriverName(
-	ctx context.Context, report *Report, client kubernetes.Interface, deployed *locate.Deployed,
-) string {
-	const checkType = "Driver"
-	const nameUnknown = "the driver's name is not known: "
-
 	survey := locate.Survey{
 		Client:     client,
 		Caller:     c.Options,
@@ -45,8 +34,16 @@ func (c *command) inferDriverName(
 		SkipRights: true,
 	}
 	inventory := survey.Read(ctx)
-	inventory.Identify(deployed)
+	return driver.Identity{Name: inferDriverName(report, inventory, deployed)}, inventory
+}
 
+// inferDriverName infers the name of a workload's driver from the objects in the cluster, as the
+// command status does. It returns "" if they don't identify one driver.
+func inferDriverName(report *Report, inventory *locate.Inventory, deployed *locate.Deployed) string {
+	const checkType = "Driver"
+	const nameUnknown = "the driver's name is not known: "
+
+	inventory.Identify(deployed)
 	switch {
 	case deployed.Driver != "":
 		report.Add(OK, checkType, "%s, because %s", deployed.Driver, deployed.Evidence)

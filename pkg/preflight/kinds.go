@@ -10,22 +10,31 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 )
 
 // readKinds asks the discovery API which of the optional kinds are served.
 func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
-	var errs []error
-	isServed := func(groupVersion, kind string) bool {
-		served, err := cluster.HasKind(ctx, client.Discovery(), groupVersion, kind)
-		errs = append(errs, err)
-		return served
+	lacks := func(kind string, groupVersions ...string) (isMissing bool, allErrs error) {
+		for _, groupVersion := range groupVersions {
+			served, err := cluster.HasKind(ctx, client.Discovery(), groupVersion, kind)
+			allErrs = errors.Join(allErrs, err)
+			if served {
+				return false, allErrs
+			}
+		}
+		return true, allErrs
 	}
 
-	f.NoSnapshots = !isServed("snapshot.storage.k8s.io/v1", "VolumeSnapshot")
-	f.NoGrants = !isServed("gateway.networking.k8s.io/v1beta1", "ReferenceGrant")
-	f.NoAttributesClasses = !isServed("storage.k8s.io/v1", "VolumeAttributesClass") &&
-		!isServed("storage.k8s.io/v1beta1", "VolumeAttributesClass")
-	f.KindsErr = errors.Join(errs...)
+	var snapshotsErr, grantsErr, classesErr error
+	locate.Together(
+		func() { f.NoSnapshots, snapshotsErr = lacks("VolumeSnapshot", "snapshot.storage.k8s.io/v1") },
+		func() { f.NoGrants, grantsErr = lacks("ReferenceGrant", "gateway.networking.k8s.io/v1beta1") },
+		func() {
+			f.NoAttributesClasses, classesErr = lacks("VolumeAttributesClass", "storage.k8s.io/v1", "storage.k8s.io/v1beta1")
+		},
+	)
+	f.KindsErr = errors.Join(snapshotsErr, grantsErr, classesErr)
 }
 
 // checkKinds reports each kind that the sidecar needs and the API server doesn't serve. It adds no

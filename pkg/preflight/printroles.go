@@ -139,7 +139,8 @@ func (c *command) readDriverClasses(
 	ctx context.Context, client kubernetes.Interface, deployed *locate.Deployed,
 ) ([]storagev1.StorageClass, error) {
 	var report Report
-	driver := c.identifyDriver(ctx, &report, client, deployed).Name
+	identity, _ := c.identifyDriver(ctx, &report, client, deployed)
+	driver := identity.Name
 	if driver == "" {
 		// identifyDriver has added one check, which says why the driver is unknown.
 		return nil, errors.New(report.Checks[0].Message)

@@ -5,6 +5,8 @@ package preflight
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -27,44 +29,69 @@ func Read(ctx context.Context, client kubernetes.Interface, settings Settings) (
 // ReadAs is like Read, for a caller whose permissions differ from the sidecar's. The client caller
 // reads the objects, and the client account has the permissions of the sidecar.
 func ReadAs(ctx context.Context, caller, account kubernetes.Interface, settings Settings) (Facts, error) {
-	// The first request also shows whether the API server can be reached, and what its time is.
-	classes, err := caller.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
-	facts := Facts{now: serverclock.Of(caller).Now()}
-	switch {
-	case err == nil:
-		facts.Classes = classes.Items
-	case apierrors.IsForbidden(err):
-		facts.ClassesErr = err
-	default:
+	var facts Facts
+	if err := facts.readClasses(ctx, caller, settings.inventory); err != nil {
 		return facts, fmt.Errorf("query the API server: %w", err)
 	}
+	// The Lease is judged as of this time, so it must be taken before the Lease is requested.
+	facts.now = serverclock.Of(caller).Now()
 
-	facts.readKinds(ctx, caller)
-	if settings.Driver != "" {
-		facts.readDriverObjects(ctx, caller, settings)
-	}
-	facts.readAccountOrPod(ctx, caller, settings)
+	// Each of these reads writes to its own fields.
+	var review reviewer
+	locate.Together(
+		func() { facts.readKinds(ctx, caller) },
+		func() { facts.readDriverObjects(ctx, caller, settings) },
+		func() { facts.readAccountOrPod(ctx, caller, settings) },
+		func() { review = facts.chooseReviewer(ctx, caller, account, settings) },
+	)
 	if settings.lacksCapacityPublishing(facts) {
 		facts.readCapacity(ctx, caller)
 	}
 	facts.readTopologyEvidence(ctx, caller, settings)
 
 	// The permissions come after the objects, which determine the roles that the sidecar needs.
-	facts.readRights(ctx, caller, account, settings)
+	facts.Rights = reviewRoles(ctx, review, settings.requiredRoles(facts))
 	if settings.election().enabled || settings.OperationLeases {
 		facts.readLeaseCreation(ctx, caller, account, settings.Namespace)
 	}
 	return facts, nil
 }
 
+// readClasses takes the StorageClasses from the inventory, or lists them if that is nil. As the first
+// request, that list also shows whether the API server can be reached, and what its time is.
+func (f *Facts) readClasses(ctx context.Context, client kubernetes.Interface, inventory *locate.Inventory) error {
+	if inventory != nil {
+		for _, name := range slices.Sorted(maps.Keys(inventory.Classes)) {
+			f.Classes = append(f.Classes, *inventory.Classes[name])
+		}
+		return nil
+	}
+
+	classes, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
+	switch {
+	case err == nil:
+		f.Classes = classes.Items
+	case apierrors.IsForbidden(err):
+		f.ClassesErr = err
+	default:
+		return err
+	}
+	return nil
+}
+
 // readDriverObjects reads what is found by the driver's name: the CSIDriver, the registrations on
 // nodes, and the Lease.
 func (f *Facts) readDriverObjects(ctx context.Context, client kubernetes.Interface, settings Settings) {
-	f.CSIDriver, f.CSIDriverErr = client.StorageV1().CSIDrivers().Get(ctx, settings.Driver, metav1.GetOptions{})
-	f.NodesErr = f.readNodes(ctx, client, settings.Driver)
-
+	if settings.Driver == "" {
+		return
+	}
+	drivers := client.StorageV1().CSIDrivers()
 	leases := client.CoordinationV1().Leases(settings.Namespace)
-	f.Lease, f.LeaseErr = leases.Get(ctx, settings.election().leaseName, metav1.GetOptions{})
+	locate.Together(
+		func() { f.CSIDriver, f.CSIDriverErr = drivers.Get(ctx, settings.Driver, metav1.GetOptions{}) },
+		func() { f.NodesErr = f.readNodes(ctx, client, settings) },
+		func() { f.Lease, f.LeaseErr = leases.Get(ctx, settings.election().leaseName, metav1.GetOptions{}) },
+	)
 }
 
 // readAccountOrPod reads the service account of a workload. Without a workload, it reads the

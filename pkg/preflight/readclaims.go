@@ -5,6 +5,7 @@ package preflight
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -35,7 +35,7 @@ type claimMistakes struct {
 // readClaimMistakes lists the PVCs of all namespaces, and returns the mistakes on those that belong
 // to one of the classes.
 func readClaimMistakes(
-	ctx context.Context, client kubernetes.Interface, classes []storagev1.StorageClass,
+	ctx context.Context, client kubernetes.Interface, classes []storagev1.StorageClass, inSidecarContainer bool,
 ) claimMistakes {
 	if len(classes) == 0 {
 		return claimMistakes{}
@@ -45,17 +45,19 @@ func readClaimMistakes(
 		classesByName[class.Name] = &class
 	}
 
+	query := locate.Query{Resource: "persistentvolumeclaims"}
+	if inSidecarContainer {
+		query.PageSize = 500 // The sidecar shares its memory limit with this command.
+	}
+
 	var mistakes claimMistakes
 	list := client.CoreV1().PersistentVolumeClaims(metav1.NamespaceAll).List
-	for claim, err := range cluster.Items[corev1.PersistentVolumeClaim](ctx, list) {
-		if err != nil {
-			mistakes.err = err
-			break
-		}
+	err := locate.Each(ctx, query, list, func(claim *corev1.PersistentVolumeClaim) {
 		if class := classesByName[volume.ClassName(claim)]; class != nil {
 			mistakes.collect(claim, class)
 		}
-	}
+	})
+	mistakes.err = errors.Unwrap(err) // The check's message names the PVCs itself.
 	return mistakes
 }
 

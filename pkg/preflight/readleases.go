@@ -89,7 +89,9 @@ func readClusterLeaders(ctx context.Context, survey locate.Survey, settings Sett
 	leader := inventory.Leadership(driver, nil)
 	leadsElsewhere := leader.Holder != "" && leader.Namespace != settings.Namespace
 	if (hasSeveralLeaders || leadsElsewhere) && !settings.inSidecarContainer {
-		inventory = survey.Read(ctx)
+		if inventory = settings.inventory; inventory == nil {
+			inventory = survey.Read(ctx)
+		}
 		inventory.Leases = slices.DeleteFunc(leases, inventory.Ignores)
 		inventory.LeasesAsOf = asOf
 		inventory.Assign(driver)

@@ -11,11 +11,13 @@ import (
 	"path"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/deploy"
@@ -33,9 +35,12 @@ type reviewer func(ctx context.Context, wanted permission) (bool, error)
 var errImpersonationDenied = errors.New("that requires permission to impersonate the sidecar's service account; " +
 	"alternatively, run check in its container")
 
-// readRights reviews all roles that the sidecar needs. The client caller has the user's
-// permissions, and account has the sidecar's, possibly through impersonation.
-func (f *Facts) readRights(ctx context.Context, caller, account kubernetes.Interface, settings Settings) {
+// maxParallelRequests bounds the requests whose number grows with the StorageClasses.
+const maxParallelRequests = 16
+
+// chooseReviewer finds out whose permissions are checked, and how to ask about them. The client caller
+// has the user's permissions, and account has the sidecar's, possibly through impersonation.
+func (f *Facts) chooseReviewer(ctx context.Context, caller, account kubernetes.Interface, settings Settings) reviewer {
 	f.User = User(ctx, account)
 	review := reviewAsSelf(account)
 
@@ -46,13 +51,20 @@ func (f *Facts) readRights(ctx context.Context, caller, account kubernetes.Inter
 		if apierrors.IsForbidden(err) {
 			f.impersonationDenied = true
 			f.User = settings.Sidecar.User()
-			review = reviewAsCaller(caller, settings.Sidecar)
+			return reviewAsCaller(caller, settings.Sidecar)
 		}
 	}
+	return review
+}
 
-	for _, role := range settings.requiredRoles(*f) {
-		f.Rights = append(f.Rights, reviewRole(ctx, review, role)...)
-	}
+// reviewRoles reviews the roles at the same time, and returns the results in their order.
+func reviewRoles(ctx context.Context, review reviewer, roles []requiredRole) []Rights {
+	rights := make([][]Rights, len(roles))
+	// Each role is visited even after ctx has ended, so that it gets an error instead of no result.
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), maxParallelRequests, len(roles), func(i int) {
+		rights[i] = reviewRole(ctx, review, roles[i])
+	})
+	return slices.Concat(rights...)
 }
 
 // reviewAsSelf returns a reviewer that uses a client with the permissions of the sidecar.
@@ -86,14 +98,16 @@ func reviewRole(ctx context.Context, review reviewer, role requiredRole) []Right
 		return []Rights{{requiredRole: role, Err: err}}
 	}
 
+	permissions := role.permissions(rules)
+	granted, err := role.areGranted(ctx, review, permissions)
+	if err != nil {
+		return []Rights{{requiredRole: role, Err: err}}
+	}
+
 	var consequences []consequence // The slice keeps the order, which the map doesn't.
 	denied := map[consequence][]permission{}
-	for _, wanted := range role.permissions(rules) {
-		granted, err := role.isGranted(ctx, review, wanted)
-		if err != nil {
-			return []Rights{{requiredRole: role, Err: err}}
-		}
-		if granted {
+	for i, wanted := range permissions {
+		if granted[i] {
 			continue
 		}
 
@@ -160,6 +174,23 @@ func (r requiredRole) permissions(rules []rbacv1.PolicyRule) []permission {
 	return slices.DeleteFunc(all, func(p permission) bool {
 		return slices.Contains(r.unneeded, p.Resource) || slices.Contains(r.unneeded, p.Verb)
 	})
+}
+
+// areGranted calls isGranted for all permissions. The first goes ahead alone, so that a caller who may
+// not ask for reviews is refused once, and not for each permission.
+func (r requiredRole) areGranted(ctx context.Context, review reviewer, permissions []permission) ([]bool, error) {
+	granted := make([]bool, len(permissions))
+	var reviewing errgroup.Group
+	for i, wanted := range permissions {
+		reviewing.Go(func() (err error) {
+			granted[i], err = r.isGranted(ctx, review, wanted)
+			return err
+		})
+		if i == 0 && reviewing.Wait() != nil {
+			break
+		}
+	}
+	return granted, reviewing.Wait()
 }
 
 // isGranted reports whether the sidecar has a permission of the role, or a substitute for it.

@@ -9,36 +9,26 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // readNodes counts the nodes on which the driver is registered, and finds out whether any Node has
 // the driver's topology keys as labels.
-func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, driver string) error {
-	// Each distinct set of topology keys becomes a label selector, such as "region,zone".
-	selectors := sets.New[string]()
-	countNode := func(node *storagev1.CSINode) {
-		for _, registration := range node.Spec.Drivers {
-			if registration.Name == driver {
-				f.Nodes++
-				selectors.Insert(strings.Join(topology.KeySet(registration.TopologyKeys), ","))
-				return
-			}
-		}
-	}
-	err := locate.Each(ctx, locate.Query{Resource: "csinodes"}, client.StorageV1().CSINodes().List, countNode)
-	if err != nil {
+func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, settings Settings) (err error) {
+	var onNodes map[string]locate.Registration
+	if settings.inventory != nil {
+		onNodes = settings.inventory.OnNodes
+	} else if onNodes, err = locate.ReadRegistrations(ctx, client); err != nil {
 		return err
 	}
-	selectors.Delete("") // A registration without keys has added the empty selector.
+	f.Nodes = onNodes[settings.Driver].Nodes
+	selectors := onNodes[settings.Driver].KeySets
 	f.noTopologyKeys = f.Nodes > 0 && len(selectors) == 0
 
 	for selector := range selectors {

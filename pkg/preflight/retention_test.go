@@ -100,10 +100,10 @@ func TestMistakesOnClaims(t *testing.T) {
 	}
 	server := fake.NewClientset(claims...)
 	s, f := healthy()
-	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes)
+	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes, false)
 	wantRetention(t, s, f, `(Warning Settings PVC \S+/data-\d: .*no effect.*\n){5}.*not shown: 2$`)
 
 	server.PrependReactor("list", "*", func(k8stesting.Action) (bool, runtime.Object, error) { return true, nil, errors.New("no right") })
-	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes)
+	f.claimMistakes = readClaimMistakes(t.Context(), server, f.Classes, false)
 	wantRetention(t, s, f, `Unknown Settings .*no right$`)
 }

@@ -112,7 +112,7 @@ func (c *command) runForWorkload(ctx context.Context, answer *checkAnswer) error
 	}
 
 	deployed := readDeployed(ctx, callerClients.Core, target, sidecar, opts)
-	identity := c.identifyDriver(ctx, report, callerClients.Caches, deployed)
+	identity, inventory := c.identifyDriver(ctx, report, callerClients.Caches, deployed)
 	accountClients, err := c.serviceAccountClients(ctx, callerClients, sidecar)
 	if err != nil {
 		return err
@@ -122,6 +122,9 @@ func (c *command) runForWorkload(ctx context.Context, answer *checkAnswer) error
 	settings.Workload = target
 	settings.Sidecar = sidecar
 	settings.deployed = deployed
+	if inventory != nil && inventory.Err() == nil {
+		settings.inventory = inventory
+	}
 	settings.socket = c.socketOf(sidecar, opts)
 	settings.argsOverridden = slices.ContainsFunc(c.Given(), behaviorChangingFlag.MatchString)
 	settings.deleteDelayOverridden = c.IsSet("delete-delay")
@@ -176,6 +179,6 @@ func (c *command) checkCluster(
 	}
 
 	// The PVCs are listed last, so that a list which takes longer than --wait changes no verdict.
-	facts.claimMistakes = readClaimMistakes(ctx, caller.Caches, classes)
+	facts.claimMistakes = readClaimMistakes(ctx, caller.Caches, classes, settings.inSidecarContainer)
 	answer.deletionRows = answer.checkRetention(settings, facts)
 }

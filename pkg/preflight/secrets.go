@@ -7,6 +7,7 @@ import (
 	"context"
 	"regexp"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
@@ -15,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/util/workqueue"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 )
@@ -88,11 +90,14 @@ func readSecretProblems(
 ) map[string]classProblem {
 	secrets := account.Resource(corev1.SchemeGroupVersion.WithResource("secrets"))
 	problems := map[string]classProblem{}
-	for _, class := range classes {
-		role, hasSecret := secretRole(&class)
+	var mu sync.Mutex
+	// Each class is visited even after ctx has ended, so that its Secret doesn't seem to exist.
+	workqueue.ParallelizeUntil(context.WithoutCancel(ctx), maxParallelRequests, len(classes), func(i int) {
+		class := &classes[i]
+		role, hasSecret := secretRole(class)
 		dependsOnClaim := role.namespace == "" || role.objectName == ""
 		if !hasSecret || dependsOnClaim {
-			continue
+			return
 		}
 
 		err := errImpersonationDenied
@@ -100,6 +105,8 @@ func readSecretProblems(
 			_, err = secrets.Namespace(role.namespace).Get(ctx, role.objectName, metav1.GetOptions{})
 		}
 
+		mu.Lock()
+		defer mu.Unlock()
 		name := "Secret " + role.namespace + "/" + role.objectName
 		switch {
 		case apierrors.IsNotFound(err):
@@ -113,6 +120,6 @@ func readSecretProblems(
 				unconfirmed: true,
 			}
 		}
-	}
+	})
 	return problems
 }

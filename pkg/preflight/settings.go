@@ -75,6 +75,9 @@ type Settings struct {
 	Sidecar *workload.Sidecar
 	// deployed is Workload with its pods and its sidecar's options, or nil if Workload is nil.
 	deployed *locate.Deployed
+	// inventory has the lists from which the driver was inferred, so that they aren't read again. It is
+	// nil unless all of them were read. Its Leases are too old for any other use.
+	inventory *locate.Inventory
 
 	// noImmediateTopology is --immediate-topology=false.
 	noImmediateTopology bool
