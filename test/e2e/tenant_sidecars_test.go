@@ -161,6 +161,23 @@ func (s *stage) answerReviews(code int, reason metav1.StatusReason) {
 	}})
 }
 
+// forbidReviews makes the commands those of a caller who may not ask for reviews.
+func (s *stage) forbidReviews() {
+	s.answerReviews(http.StatusForbidden, metav1.StatusReasonForbidden)
+}
+
+// scaleToZero creates the Deployment of a pod in the namespace storage, without replicas.
+func (s *stage) scaleToZero(pod *corev1.Pod) {
+	cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(pod, 0))
+}
+
+// leaveExpired creates a leader Lease that its holder has not renewed for two hours.
+func (s *stage) leaveExpired(namespace, holder string) {
+	expired := heldLease(stagedLease, holder)
+	expired.Spec.RenewTime.Time = time.Now().Add(-2 * time.Hour)
+	s.createLease(namespace, expired)
+}
+
 // clear removes all sidecars and Leases.
 func (s *stage) clear() {
 	ctx := context.WithoutCancel(s.tb.Context())
@@ -275,16 +292,9 @@ func honestInstallations() map[string]stagedCase {
 			s.hold("storage", "original")
 		}, verdicts{"0 active", "deleted?", "72h?", 1}},
 		"a driver that has moved": {func(s *stage) {
-			old := podLikeSidecar("old", stagedDriver, "--leader-election")
-			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(old, 0))
-			expired := heldLease(stagedLease, "old-5d8f7c6b9d-x2x7q"+ourSuffix)
-			expired.Spec.RenewTime.Time = time.Now().Add(-2 * time.Hour)
-			s.createLease("storage", expired)
+			s.scaleToZero(podLikeSidecar("old", stagedDriver, "--leader-election"))
+			s.leaveExpired("storage", "old-5d8f7c6b9d-x2x7q"+ourSuffix)
 			s.lead("moved", "--delete-delay=1h")
-		}, flagsDelay},
-		"a caller who may not ask for reviews": {func(s *stage) {
-			s.lead("storage", "--delete-delay=1h")
-			s.answerReviews(http.StatusForbidden, metav1.StatusReasonForbidden)
 		}, flagsDelay},
 		"reviews that fail": {func(s *stage) {
 			s.lead("storage", "--delete-delay=1h")
@@ -306,6 +316,11 @@ func impostors() map[string]stagedCase {
 			s.run("guest", podLikeSidecar("copy", stagedDriver, "--leader-election"))
 			s.run("guest", podLikeSidecar("of-another-driver", ""))
 		}, ignored},
+		"a bare Lease beside our unreviewed leader": {func(s *stage) {
+			s.lead("storage")
+			s.hold("guest", "nobody"+ourSuffix)
+			s.forbidReviews()
+		}, verdicts{"1 down", "unknown", "72h", 0}},
 		"a test copy of the original that leads": {func(s *stage) {
 			s.lead("storage")
 			s.run("guest", originalPod(stagedDriver, "--leader-election"))
@@ -342,7 +357,7 @@ func impostors() map[string]stagedCase {
 			func(s *stage) { s.run("guest", probedPod("--delete-delay=720h")) }, verdicts{"1 down", "unknown?", "72h?", 1},
 		},
 		"a migration whose new account lacks its role": {func(s *stage) {
-			cluster.Create(s.tb, s.c.Client().AppsV1().Deployments("storage").Create, deploymentOf(originalPod(stagedDriver), 0))
+			s.scaleToZero(originalPod(stagedDriver))
 			s.run("guest", podLikeSidecar("ours", stagedDriver, "--leader-election"))
 		}, verdicts{"1 down", "unknown?", "72h?", 1}},
 		"a migration in which a denied sidecar has taken the lead": {func(s *stage) {
@@ -402,6 +417,67 @@ func impostors() map[string]stagedCase {
 	}
 }
 
+// withoutReviews returns the honest installations as a caller sees them who may not ask for reviews.
+func withoutReviews() map[string]stagedCase {
+	honest := honestInstallations()
+	cases := map[string]stagedCase{}
+	for _, name := range []string{
+		"the delay of a flag", "Leases in another namespace", "a script that hides the namespace of the Leases",
+		"no leader election", "a sidecar outside the cluster",
+	} {
+		cases[name] = stagedCase{func(s *stage) {
+			honest[name].arrange(s)
+			s.forbidReviews()
+		}, honest[name].want}
+	}
+	return cases
+}
+
+// disputes are the cases in which nothing tells whether a tenant's objects or the original serve the driver.
+func disputes() map[string]func(*stage) {
+	unreviewed := func(arrange func(*stage)) func(*stage) {
+		return func(s *stage) {
+			arrange(s)
+			s.forbidReviews()
+		}
+	}
+	return map[string]func(*stage){
+		"an unreviewed original, and a bare Lease": unreviewed(func(s *stage) {
+			s.run("storage", originalPod(stagedDriver))
+			s.hold("guest", "nobody"+ourSuffix)
+		}),
+		"an unreviewed original, and a pod with a Lease": unreviewed(func(s *stage) {
+			s.run("storage", originalPod(""))
+			s.lead("guest", "--delete-delay=720h")
+		}),
+		"an unreviewed original, and a probed pod": unreviewed(func(s *stage) {
+			s.run("storage", originalPod(""))
+			s.run("guest", probedPod("--delete-delay=720h"))
+		}),
+		"an unreviewed pod named like a leader outside the cluster": unreviewed(func(s *stage) {
+			s.hold("leases", "elsewhere"+ourSuffix)
+			s.run("guest", podLikeSidecar("elsewhere", stagedDriver, "--leader-election", "--delete-delay=720h"))
+		}),
+		"a scaled-down original, and an unreviewed pod with a Lease": unreviewed(func(s *stage) {
+			s.scaleToZero(originalPod(stagedDriver, "--leader-election"))
+			s.lead("guest", "--delete-delay=720h")
+		}),
+		"a scaled-down original, and a bare Lease": func(s *stage) {
+			s.scaleToZero(originalPod(stagedDriver, "--leader-election"))
+			s.hold("guest", "nobody"+ourSuffix)
+		},
+		"a scaled-down original that names no driver, and a bare Lease": func(s *stage) {
+			s.scaleToZero(originalPod("", "--leader-election"))
+			s.leaveExpired("storage", namelessOriginal)
+			s.hold("guest", "nobody"+ourSuffix)
+		},
+		"a scaled-down original, and a pod with its own kubeconfig": func(s *stage) {
+			s.scaleToZero(originalPod(stagedDriver, "--leader-election"))
+			s.lead("guest", "--kubeconfig=/own")
+		},
+	}
+}
+
 //nolint:tparallel // The cases run one after the other, because the commands look at the whole cluster.
 func TestWhoIsTheSidecar(t *testing.T) {
 	t.Parallel()
@@ -416,7 +492,26 @@ func TestWhoIsTheSidecar(t *testing.T) {
 		return s
 	}
 
-	for group, cases := range map[string]map[string]stagedCase{"honest": honestInstallations(), "impostor": impostors()} {
+	for name, arrange := range disputes() {
+		t.Run("dispute/"+name, func(t *testing.T) {
+			s := onStage(t)
+			arrange(s)
+			got := s.verdicts(t)
+			isHedged := got.Plain == "unknown?" && got.Kept == "72h?" && got.Undelete == 1
+			expect(t, isHedged, "no promise", got)
+			for command, want := range map[string]string{
+				"deleted -n shop -o json":    `"deletion": "unknown"`,
+				"status -o json":             "it is unknown whether delete delays are enforced",
+				"explain pv/pv-gone -o json": "might not be enforced",
+			} {
+				_, output := s.ask(t, command)
+				wantOutput(t, string(output), want)
+			}
+		})
+	}
+
+	groups := map[string]map[string]stagedCase{"honest": honestInstallations(), "unreviewed": withoutReviews(), "impostor": impostors()}
+	for group, cases := range groups {
 		for name, tc := range cases {
 			t.Run(group+"/"+name, func(t *testing.T) {
 				s := onStage(t)

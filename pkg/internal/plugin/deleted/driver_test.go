@@ -524,3 +524,36 @@ func TestForecastRestsOnEveryList(t *testing.T) {
 		})
 	}
 }
+
+// The pods take 35 seconds to arrive, which is longer than the leader Lease lasts.
+func TestListsTakeLongerThanALeaseLasts(t *testing.T) {
+	t.Parallel()
+	slowPods := func(_ *served, request string, _ int) error {
+		if request == "list pods" {
+			time.Sleep(35 * time.Second)
+		}
+		return nil
+	}
+	brief := onLast(func(l *coordinationv1.Lease) { l.Spec.LeaseDurationSeconds = new(int32(15)) })
+
+	for name, tc := range map[string]struct {
+		world change
+		want  string
+	}{
+		"our leader":             {all(ourLeader, brief), "v is Released, erased in 22h, rebinds no"},
+		"our leader has stopped": {all(ourLeader, expired), "v is Released, erased in 22h, rebinds no | No Lease shows .*"},
+		"the original is back": {
+			all(sidecarPod("storage/leader", elected), leaderLease("storage/leader"), brief),
+			"v is Released, erased in now, rebinds no: external-provisioner deletes .*",
+		},
+		"the delay ends meanwhile": {
+			all(ourLeader, brief, phase(corev1.VolumeReleased, 24*time.Hour-20*time.Second)),
+			"v is Released, erased in now, rebinds no: it has no delete delay, or the delay has ended",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			serve(t, tc.world, slowPods).checkRun("deleted -n team", tc.want)
+		})
+	}
+}

@@ -46,6 +46,8 @@ type Deployed struct {
 	// Rights is the review of the sidecar's permissions. It is nil if they were not reviewed, for
 	// example because the caller is not allowed to.
 	Rights *Rights
+	// ReviewTimedOut means that the API server didn't answer the first review in time.
+	ReviewTimedOut bool
 
 	// access says whether the sidecar may create PersistentVolumes.
 	access access

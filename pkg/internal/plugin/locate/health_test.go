@@ -380,3 +380,15 @@ func TestHasVolumeTranslatesAnInTreeVolume(t *testing.T) {
 		}
 	}
 }
+
+// A pod may have acquired the Lease while the other lists were still being read.
+func TestNewPodIsJudgedAsOfTheLeases(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]State{time.Second: Unknown, 2 * timeToLead: Down} {
+		d := running("a")
+		d.Pods[0].Status.ContainerStatuses[0].State.Running.StartedAt.Time = now.Add(-age)
+		if h := d.Health(LeadershipOf("d", nil, nil, nil, now), "", now.Add(time.Hour)); h.State != want {
+			t.Errorf("a pod that was %s old is %s (%s), want %s", age, h.State, h.Cause, want)
+		}
+	}
+}

@@ -49,13 +49,14 @@ func (s Survey) reviewAccess(ctx context.Context, sidecars ...*Deployed) {
 	for account, users := range byAccount {
 		reviewing.Go(func() {
 			allowed, err := account.May(ctx, s.Client, CreateVolumes)
-			if err != nil {
-				return
-			}
 			for _, sidecar := range users {
-				sidecar.access = accessDenied
-				if allowed {
+				switch {
+				case err != nil:
+					sidecar.ReviewTimedOut = ctx.Err() != nil
+				case allowed:
 					sidecar.access = accessPermitted
+				default:
+					sidecar.access = accessDenied
 				}
 			}
 		})

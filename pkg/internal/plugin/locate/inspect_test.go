@@ -23,16 +23,18 @@ func TestOnlyAnUndoubtedLeaderIsInspected(t *testing.T) {
 	for name, tc := range map[string]struct {
 		leadership Leadership
 		isDenied   bool
+		reviewErr  error
 		want       error
 	}{
 		"the only leader":            {leadership: Leadership{Holder: holder, Namespace: "ns"}},
 		"it may not create PVs":      {leadership: Leadership{Holder: holder, Namespace: "ns"}, isDenied: true, want: ErrDoubtfulLeader},
+		"its review has failed":      {leadership: Leadership{Holder: holder, Namespace: "ns"}, reviewErr: errors.New("no"), want: ErrDoubtfulLeader},
 		"there is a second leader":   {leadership: Leadership{Holder: holder, Namespace: "ns", isContested: true}, want: ErrDoubtfulLeader},
 		"the Lease is not the pod's": {leadership: Leadership{Holder: holder, Namespace: "other"}, want: ErrDoubtfulLeader},
 	} {
 		client := fake.NewClientset()
 		client.PrependReactor("create", "subjectaccessreviews", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return true, &authorizationv1.SubjectAccessReview{Status: authorizationv1.SubjectAccessReviewStatus{Allowed: !tc.isDenied}}, nil
+			return true, &authorizationv1.SubjectAccessReview{Status: authorizationv1.SubjectAccessReviewStatus{Allowed: !tc.isDenied}}, tc.reviewErr
 		})
 
 		survey := Survey{Client: client, Caller: options.New(options.Environment{})}

@@ -130,10 +130,16 @@ func (d *driver) deleteDelayWarnings(pending []waitingObject) []string {
 	if d.runsExternalProvisioner {
 		return locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
 	}
-	if warning := d.heldSpaceWarning(pending); warning != "" {
-		return []string{warning}
+
+	var warnings []string
+	if len(d.waitingPVs) > 0 && d.leadership().HasRival(d.SidecarsOf(d.name)...) {
+		warnings = append(warnings, "it is unknown whether delete delays are enforced, because another sidecar "+
+			"may serve the driver")
 	}
-	return nil
+	if warning := d.heldSpaceWarning(pending); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return warnings
 }
 
 // heldSpaceWarning says how much space the volumes take that wait for a delete delay. It returns ""

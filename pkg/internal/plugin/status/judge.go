@@ -60,7 +60,7 @@ func judge(snap *snapshot, v view) report {
 		whyUnknown = "no object that can be read names driver " + v.onlyDriver
 	}
 	result.setVerdict(whyUnknown)
-	result.Warnings = snap.impostorWarnings(v)
+	result.Warnings = append(snap.impostorWarnings(v), snap.reviewWarnings()...)
 	result.addWarnings(survey)
 	return result
 }

@@ -61,6 +61,15 @@ func (s *snapshot) impostorWarnings(v view) []string {
 		"are ignored: " + waits.Enumerate(sets.List(names), ", ")}
 }
 
+// reviewWarnings returns a warning if an access review has timed out, which nothing else would show.
+func (s *snapshot) reviewWarnings() []string {
+	if !slices.ContainsFunc(s.Sidecars, func(sidecar *locate.Deployed) bool { return sidecar.ReviewTimedOut }) {
+		return nil
+	}
+	return []string{"the RBAC permissions of a sidecar were not checked, because its access review timed out: " +
+		"run status again"}
+}
+
 // unassignedSidecars returns the sidecars whose driver is unknown.
 func (s *snapshot) unassignedSidecars() []*locate.Deployed {
 	return s.SidecarsOf("")

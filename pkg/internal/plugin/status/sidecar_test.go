@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -12,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -105,5 +108,27 @@ func TestAWorkloadFoundByEliminationIsAPossibility(t *testing.T) {
 		if got := textOf(judge(s, view{now: now})); !strings.Contains(got, want) {
 			t.Errorf("with socket %s, want %q in: %s", socket, want, got)
 		}
+	}
+}
+
+// A caller who may not ask for reviews is refused on every run, and needs no warning.
+func TestReviewThatTimesOutIsReported(t *testing.T) {
+	t.Parallel()
+	for takes, wantsWarning := range map[time.Duration]bool{time.Minute: true, 0: false} {
+		synctest.Test(t, func(t *testing.T) {
+			pod := &corev1.Pod{Namespace: "ns", Name: "pod"}
+			pod.Spec.Containers = []corev1.Container{{Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1"}}
+			client := fake.NewClientset(pod)
+			client.PrependReactor("create", "subjectaccessreviews", func(clienttesting.Action) (bool, runtime.Object, error) {
+				time.Sleep(takes)
+				return true, nil, refused("subjectaccessreviews")
+			})
+			s := newSnapshot()
+			s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{})}.Read(t.Context())
+
+			if got := textOf(judge(s, view{now: now})); strings.Contains(got, "access review timed out") != wantsWarning {
+				t.Errorf("after a review of %s, want a warning: %t, got: %s", takes, wantsWarning, got)
+			}
+		})
 	}
 }
