@@ -82,6 +82,13 @@ func (c *onCall) startPod(template corev1.PodTemplateSpec, node string, args ...
 	container.Ports[0].ContainerPort = int32(port)
 	container.Args = slices.Concat(container.Args, args,
 		[]string{"--http-endpoint=127.0.0.1:" + strconv.Itoa(port), "--kubeconfig=" + c.Kubeconfig})
+	// The sidecar runs on this machine's loopback address, which only such probes could reach.
+	pod.Spec.HostNetwork = true
+	for _, probe := range []*corev1.Probe{container.StartupProbe, container.LivenessProbe, container.ReadinessProbe} {
+		if probe != nil {
+			probe.HTTPGet.Host = "127.0.0.1"
+		}
+	}
 	c.Pod(t, pod)
 
 	p := &sidecarPod{container: container.Name, binary: filepath.Join(t.TempDir(), "csi-provisioner"), env: []string{
