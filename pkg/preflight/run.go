@@ -146,6 +146,8 @@ func (c *command) serviceAccountClients(
 	impersonating := *c.Options
 	impersonating.Connection.As = user
 	impersonating.AsGroups = nil // The caller's groups would add their permissions.
+	// A UID belongs to the user whom the caller has named.
+	impersonating.Overrides.AuthInfo.ImpersonateUID = ""
 	return query.ReadOnlyClients(ctx, &impersonating)
 }
 

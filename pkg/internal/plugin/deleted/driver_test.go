@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -556,4 +557,27 @@ func TestListsTakeLongerThanALeaseLasts(t *testing.T) {
 			serve(t, tc.world, slowPods).checkRun("deleted -n team", tc.want)
 		})
 	}
+}
+
+// Without an answer to its review, the tenant's pod would pass for the sidecar.
+func TestDownloadStarvesNoReview(t *testing.T) {
+	t.Parallel()
+	var isDownloading atomic.Bool
+	narrowLink := func(_ *served, request string, _ int) error {
+		switch request {
+		case "list persistentvolumes":
+			isDownloading.Store(true)
+			time.Sleep(10 * time.Second)
+			isDownloading.Store(false)
+		case "create subjectaccessreviews":
+			time.Sleep(time.Millisecond) // A download that was sent earlier has begun by then.
+			if isDownloading.Load() {
+				return errUnavailable
+			}
+		}
+		return nil
+	}
+
+	s := serve(t, all(sidecarPod("tenant/one"), probed), narrowLink)
+	s.checkRun("deleted -n team", "v is Released, .* | No Lease shows .*")
 }

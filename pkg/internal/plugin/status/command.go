@@ -74,7 +74,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 
-	snap, err := read(ctx, clients.Caches, commandOptions, cmp.Or(c.namespace, defaultNamespace))
+	snap, err := read(ctx, clients.Caches, commandOptions, cmp.Or(c.namespace, defaultNamespace), c.BesideSidecar)
 	if err != nil {
 		return nil, err
 	}

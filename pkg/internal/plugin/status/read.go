@@ -81,6 +81,7 @@ func newSnapshot() *snapshot {
 // answer, or if ctx ends.
 func read(
 	ctx context.Context, client kubernetes.Interface, caller *options.Options, fallbackNamespace string,
+	inSidecarContainer bool,
 ) (*snapshot, error) {
 	s := newSnapshot()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
@@ -96,10 +97,13 @@ func read(
 		OnPod:      s.pods.Add,
 		OnWorkload: s.workloads.Add,
 	}
+	wholeCluster := follow.New(ctx, client, metav1.NamespaceAll)
+	wholeCluster.SavesRoundTrips = !inSidecarContainer
+
 	// These lists run in parallel. Each one writes to its own fields of the snapshot.
 	s.Inventory = survey.Read(ctx,
 		func() { s.readVolumes(ctx, client, fallbackNamespace) },
-		func() { s.attachments, s.attachmentsErr = follow.New(ctx, client, metav1.NamespaceAll).Attachments() },
+		func() { s.attachments, s.attachmentsErr = wholeCluster.Attachments() },
 		func() { s.eventsErr = s.readEvents(ctx, client, "type="+corev1.EventTypeWarning, fallbackNamespace) },
 	)
 
