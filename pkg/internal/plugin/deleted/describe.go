@@ -81,7 +81,10 @@ func (d *Describer) mayBeListed(
 		inventory: &locate.Inventory{},
 		namespace: name.Namespace,
 		pvs:       d.PVs,
-		claims:    map[types.NamespacedName]*corev1.PersistentVolumeClaim{name: claim},
+		claims:    map[types.NamespacedName]*corev1.PersistentVolumeClaim{},
+	}
+	if claim != nil {
+		s.claims[name] = claim
 	}
 	if known, _ := d.Namespaces(); known[name.Namespace] != nil {
 		s.namespaces = map[string]namespaceFacts{name.Namespace: s.namespaceFactsOf(known[name.Namespace])}
