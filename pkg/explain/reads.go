@@ -80,14 +80,12 @@ func (inv *invocation) listCluster(ctx context.Context) error {
 	if inv.named == nil { // The PVCs to explain will come from the list.
 		locate.Together(listClaims, start(inv.classes))
 	}
-	reads := []func(){listClaims, func() { storageErr = inv.listStorage(ctx) }}
-	if claimsErr == nil {
-		reads = append(reads,
-			func() { shared.attachments, shared.attachmentsErr = inv.related.Attachments() },
-			func() { shared.csiNodes, shared.csiNodesErr = inv.related.CSINodes() },
-		)
-	}
-	inv.related.ReadAhead(reads...)
+	inv.related.ReadAhead(
+		listClaims,
+		func() { storageErr = inv.listStorage(ctx) },
+		func() { shared.attachments, shared.attachmentsErr = inv.related.Attachments() },
+		func() { shared.csiNodes, shared.csiNodesErr = inv.related.CSINodes() },
+	)
 	shared.err = cmp.Or(storageErr, claimsErr)
 	return shared.err
 }

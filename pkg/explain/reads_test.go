@@ -91,12 +91,14 @@ func TestWaitingObjectsShareTheirRequests(t *testing.T) {
 	}
 }
 
-func TestClaimThatIsBoundMeanwhileHasNotLostItsVolume(t *testing.T) {
+// The PVC is bound right after the PVs are listed. If it were read later, it would seem to lack its PV.
+func TestClaimIsReadBeforeThePVs(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"shop/data", "pod/app -n shop", "-A"} {
 		s := newScene()
 		bound := s.claim.DeepCopy()
 		unbound(s)
+		driverFails(s)
 		hasListedPVs := false
 		s.intercept = func(w http.ResponseWriter, r *http.Request) bool {
 			if path.Base(r.URL.Path) != "persistentvolumes" || hasListedPVs {
@@ -108,9 +110,7 @@ func TestClaimThatIsBoundMeanwhileHasNotLostItsVolume(t *testing.T) {
 			put(s, "persistentvolumes", s.pv)
 			return true
 		}
-		if r := s.run(t, NewCommand, args); strings.Contains(r.page, "pv-data") || !strings.Contains(r.page, "data") {
-			t.Errorf("%s: want the PVC as it was before the PVs were listed", args)
-		}
+		s.run(t, NewCommand, args).expect(t, "failing:? +invalid parameter")
 	}
 }
 
