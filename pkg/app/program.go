@@ -127,7 +127,7 @@ func displayName(file string) string {
 // isPlugin reports whether the program was called as a plugin of kubectl, or of OpenShift's oc.
 func isPlugin(file string) bool {
 	name := filepath.Base(file)
-	return strings.HasPrefix(name, "kubectl-") || strings.HasPrefix(name, "oc-")
+	return strings.HasPrefix(name, "kubectl-") || strings.HasPrefix(name, "oc-csi_provisioner")
 }
 
 // invocation returns how a suggested command should call this program. Unless the program is a kubectl

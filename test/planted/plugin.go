@@ -38,7 +38,7 @@ var pluginFaults = []coreFault{
 	{"UnseenDelayIsKnown", seenSidecar, seenDriver, "deleteDelay != nil", "$ANCHOR || $ON"},
 	{"CommandOverridesSidecar", seenSidecar, reading, "survey := locate.Survey{", "if $ON { noFlags = s.callerOptions }; $ANCHOR"},
 	{"TenantSidecarBelieved", seenSidecar, locate + "/inspect.go", "s.reviewAccess(ctx, inv.Sidecars...)", skipped},
-	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.isDenied()", unmet},
+	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.access != accessPermitted", unmet},
 
 	// A sidecar is matched with the wrong driver, or the Lease of a real one is ignored.
 	{"GuessDespiteFailedList", seenSidecar, assigning, "inv.Err() != nil", unmet},
