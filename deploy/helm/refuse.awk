@@ -23,6 +23,7 @@ function mentions(c, number) {
 function quoted() { return substr($0, length($1) + 3, length($0) - length($1) - 3) }
 
 $1 == "setting" { setting[$2] = $3; port = setting["port"] }
+$1 == "object" { missing[substr($0, length($1) + 2)] += swapped ? -1 : 1 }
 $1 == "workload" { workload = $2; stopsFirst[workload] = workload !~ /^Deployment/ }
 $1 == "account" { account[workload] = $2 }
 $1 == "namespace" { namespaceOf[workload] = $2 }
@@ -129,6 +130,9 @@ END {
 		if (port != "") checkPort(c)
 	}
 	for (w in sidecars) checkAccount(w)
+	for (object in missing)
+		if (missing[object] > 0)
+			refuse("kustomize would drop " object ": remove its annotation config.kubernetes.io/local-config, or use a newer kubectl")
 	if (!found)
 		refuse("no container has the name or the image of external-provisioner: add yours to deploy/swap/steps/find.yaml")
 	exit refused

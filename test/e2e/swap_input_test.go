@@ -120,6 +120,10 @@ func TestSwapReadsManifestsAsKubectlDoes(t *testing.T) {
 		"Helm 4":                   {command: helm4, input: driver + oddObjects},
 		"no objects":               {command: filter, input: "# nothing\n", refused: "no objects"},
 		"a broken last document":   {command: filter, input: driver + "---\ndata: [\n", refused: "error parsing"},
+		"an object that kustomize drops": {
+			command: filter, refused: "would drop Secret/local",
+			input: driver + "---\n{apiVersion: v1, kind: Secret, metadata: {name: local, annotations: {config.kubernetes.io/local-config: 'true'}}}",
+		},
 		"an object without a name": {
 			command: filter, input: driver + "---\n{apiVersion: batch/v1, kind: Job, metadata: {generateName: a-}}",
 			refused: "missing metadata.name",
