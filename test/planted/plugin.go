@@ -40,6 +40,11 @@ var pluginFaults = []coreFault{
 	{"TenantSidecarBelieved", seenSidecar, locate + "/inspect.go", "s.reviewAccess(ctx, inv.Sidecars...)", skipped},
 	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.access != accessPermitted", unmet},
 
+	// A slow connection changes a verdict.
+	{"LeasesJudgedLate", only(undelete, "TestListsTakeLongerThanALeaseLasts"), locate + "/inventory.go", "inv.LeasesAsOf = serverclock", "if $ON { requested = time.Now() }; $ANCHOR"},
+	{"NewPodJudgedLate", only(locate, "TestNewPodIsJudgedAsOfTheLeases"), locate + "/health_workload.go", "hasJustStarted := leadership.asOf", "if $ON { leadership.asOf = now }; $ANCHOR"},
+	{"SilentReviewTimeout", only(status, "TestReviewThatTimesOutIsReported"), impostors, "ctx.Err() != nil", unmet},
+
 	// A sidecar is matched with the wrong driver, or the Lease of a real one is ignored.
 	{"GuessDespiteFailedList", seenSidecar, assigning, "inv.Err() != nil", unmet},
 	{"ContestedGuessAccepted", seenSidecar, assigning, "contenders[sidecar.Candidates[0]] == 1", "($ON || $ANCHOR)"},
@@ -131,6 +136,10 @@ var pluginFaults = []coreFault{
 		"cmp.Compare(last.Message, event.Message)", "map[bool]int{false: $ANCHOR}[$ON]",
 	},
 
+	{
+		"TokenInSuggestedCommand", only("pkg/internal/query", "TestNoFormatRepeatsACredential"), "pkg/internal/query/commandline.go",
+		"value := flag.Value.String()", "$ANCHOR; if $ON { return value }",
+	},
 	{
 		"SecretAfterBrokenEscape", only("pkg/driver", "FuzzRedact"), "pkg/driver/redact.go",
 		"var forms [][]byte", "if $ON { return [][]byte{[]byte(text)} }; $ANCHOR",
