@@ -27,9 +27,6 @@ const retainManager = "csi-provisioner-retain"
 // before it was reserved.
 const unconfirmedReservation = "nothing shows that it was reserved during a delete delay"
 
-// lateDetachDoubt is the doubt about a released volume that only an attachment had kept.
-const lateDetachDoubt = "it may have been detached before it got the reclaim policy Retain"
-
 // lastingDoubt returns why the data may be gone whatever the PV's reclaim policy is now, or "".
 func (v *volume) lastingDoubt(now time.Time) string {
 	switch {
@@ -38,6 +35,8 @@ func (v *volume) lastingDoubt(now time.Time) string {
 	case guard.Retains(v.pv) && v.awaitsDetach() && v.isDetachCertainlyAwaited():
 		// No deletion can have begun while the volume is attached, and Retain prevents a later one.
 		return ""
+	case v.hasDoubtedRelease():
+		return "its deletion may have begun before it got the reclaim policy Retain"
 	case !v.receipt().isDoubtful():
 		return v.lateRetainDoubt()
 	case !v.receipt().Released.IsZero() && v.safetyOfDelay(now).covers(v.countdownStoppedAt(now)):
@@ -63,8 +62,6 @@ func (v *volume) lateRetainDoubt() string {
 	// A rollback sets Retain on released volumes, but does so before external-provisioner starts.
 	since := v.driver.originalServesSince(releasedAt.Time)
 	switch {
-	case write.Manager == retainManager && v.lastReceipt.isDoubtful():
-		return lateDetachDoubt
 	case !write.Time.After(since):
 		return ""
 	case write.Manager == retainManager && v.mayBeErasedByRival():

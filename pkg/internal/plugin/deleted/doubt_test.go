@@ -53,6 +53,9 @@ func TestRetainThatCameLate(t *testing.T) {
 	withLabel := func(e *metav1.ManagedFieldsEntry) {
 		e.FieldsV1 = metav1.NewFieldsV1(`{"f:metadata":{"f:labels":{"f:a":{}}},"f:spec":{"f:persistentVolumeReclaimPolicy":{}}}`)
 	}
+	doubtedReleaseFrom := func(uid string) change {
+		return onVolume(wellknown.AnnUndeleted, `{"from":"data","releasedFrom":"`+uid+`"}`)
+	}
 	ownWrite, awaited := retainedBy(retainManager, time.Minute), all(attached, pvFinalizer(attacher))
 
 	for name, tc := range map[string]struct {
@@ -66,8 +69,8 @@ func TestRetainThatCameLate(t *testing.T) {
 		"the detach may not be awaited":    {all(original, late, attached), isDoubted},
 		"our own write beside a rival":     {all(ourLeader, original, ownWrite, attached), isDoubted},
 		"the same with a Terminating PV":   {all(ourLeader, original, ownWrite, attached, pvDeleted), isDoubted},
-		"our own write after a detach":     {all(ourLeader, ownWrite, onVolume(wellknown.AnnUndeleted, `{"from":"data"}`)), isDoubted},
-		"the user has ended a doubt":       {all(ourLeader, retainedBy(retainManager, 2*release), onVolume(wellknown.AnnUndeleted, `{"from":"data"}`)), isSafe},
+		"a doubt about this release":       {all(ourLeader, ownWrite, doubtedReleaseFrom("gone")), isDoubted},
+		"a doubt about an earlier release": {all(ourLeader, ownWrite, doubtedReleaseFrom("earlier")), isSafe},
 		"before the release":               {all(original, retainedBy(kubectl, 2*release)), isSafe},
 		"in the second of the release":     {all(original, retainedBy(kubectl, release)), isSafe},
 		"before a rollback":                {all(originalLeads(time.Second), late), isSafe},
@@ -162,6 +165,51 @@ func TestDoubtOutlastsTheBinding(t *testing.T) {
 	serve(t, all(bound, pvDeleted)).checkRun("undelete pv/v", isDoubted)
 }
 
+// The name has two volumes, so the first run only protects them.
+func TestDoubtOutlastsARefusal(t *testing.T) {
+	t.Parallel()
+	detach := preceding(patchOfV, 1, func(s *simulation) { remove(s, s.world.attachments["v"][0]) })
+	label := preceding(patchOfV, 2, func(s *simulation) {
+		edit(s, s.pv("v"), func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"tier": "gold"} })()
+	})
+	for name, tc := range map[string]struct {
+		world         change
+		interferences []interference
+	}{
+		"a late detach":               {all(), []interference{detach}},
+		"a late detach, and a change": {all(), []interference{detach, label}},
+		"a recreated PV with a stamp": {all(pvDeleted, sent(time.Minute)), nil},
+		"a recreated PV with a rival": {all(pvDeleted, originalLeads(time.Hour)), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := serve(t, all(ourLeader, noDelay, attached, tc.world, second), tc.interferences...)
+			s.checkRun("undelete data -n team", `exit 1 refused\+Retain .*`)
+			golden.Compare(t, "testdata/receipt-released.golden.json", s.receiptOn("v")+"\n")
+			s.interferences = nil
+			s.checkRun("undelete pv/v", isDoubted)
+		})
+	}
+}
+
+func TestDryRunOfARestartHasTheDoubtOfARealRun(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		world change
+		want  string
+	}{
+		"no delay":          {noDelay, isDoubted},
+		"reserved manually": {all(noDelay, reservedFor("data")), isDoubted},
+		"in its delay":      {all(), isSafe},
+		"still attached":    {all(noDelay, attached), isSafe},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			serve(t, all(ourLeader, tc.world)).checkRun("undelete data -n team --restart --dry-run=client", tc.want)
+		})
+	}
+}
+
 // failingBetween makes the requests of the name fail from the first number to the second.
 func failingBetween(name string, first, last int) interference {
 	return func(_ *served, request string, nth int) error {
@@ -176,6 +224,7 @@ func TestAPIErrorDoesNotBlockARestartForGood(t *testing.T) {
 	t.Parallel()
 	const wholeRun, confirmation = 1000, "list volumeattachments of-old-data"
 	onlyAttached := all(noDelay, attached)
+	reservedInTime := all(reservedFor("data"), func(w *world) { w.pv.CreationTimestamp.Time = noon.Add(-3 * time.Hour) })
 	for name, tc := range map[string]struct {
 		world   change
 		failure interference
@@ -186,6 +235,7 @@ func TestAPIErrorDoesNotBlockARestartForGood(t *testing.T) {
 		"the class, briefly":               {all(), failingBetween(listOfClasses, 2, 4), isSafe, false},
 		"the class, for a whole run":       {all(), failingBetween(listOfClasses, 2, wholeRun), isDoubted, false},
 		"the Leases, for a whole run":      {all(), failingBetween("list leases", 1, wholeRun), isDoubted, false},
+		"the Leases of a manual one":       {reservedInTime, failingBetween("list leases", 1, wholeRun), isDoubted, false},
 		"the attachments, briefly":         {onlyAttached, failingBetween("list volumeattachments", 1, 3), isSafe, false},
 		"the attachments, for a whole run": {onlyAttached, failingBetween("list volumeattachments", 1, wholeRun), isDoubted, true},
 		"one attachment, briefly":          {onlyAttached, failingBetween(confirmation, 1, 3), isSafe, false},
@@ -227,6 +277,12 @@ func TestUnconfirmedReceipt(t *testing.T) {
 	setDelay(s, "1m")
 	s.setRetain("v")
 	s.checkRun("undelete data -n team", isDoubted)
+
+	s = serve(t, ourLeader, failing("list leases", 1, errUnavailable))
+	s.checkRun("undelete data -n team", isDoubted)
+	s.checkRun("undelete pv/v --as-claim=look", isDoubted)
+	s.interferences = nil
+	s.checkRun("undelete pv/v --as-claim=look", isSafe)
 
 	s = serve(t, all(ourLeader, onClass(wellknown.AnnDeleteDelay, "1m")), failing("list leases", 1, errUnavailable))
 	s.checkRun("undelete data -n team", isDoubted)

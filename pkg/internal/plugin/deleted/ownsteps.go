@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -10,8 +11,13 @@ import (
 // maxRepeatedSteps is how many results of one group repeat its steps. Any further ones refer to the first.
 const maxRepeatedSteps = 10
 
-// readOtherResults precedes the steps of a group, because a redeployment affects the other claims too.
-const readOtherResults = "Before you redeploy, follow the results of the other PVCs too."
+const (
+	// readOtherResults precedes the steps of a group, because a redeployment affects the other claims too.
+	readOtherResults = "Read the results of the other PVCs too, before you stop a pod or redeploy."
+	// resolveOthersFirst replaces the steps of a group, which could stop the pods of the whole application.
+	resolveOthersFirst = "Don't stop any pod, and don't redeploy yet, because the data of another PVC is in danger. " +
+		"Follow the steps of that PVC first."
+)
 
 // giveOwnSteps replaces the Next of each result with the advice for its group, which has the claims
 // that must restart together. It reports whether any result now lacks a part of the advice.
@@ -30,13 +36,18 @@ func (a adviser) giveOwnSteps() bool {
 		return false
 	}
 
+	isInDanger := a.rescue.hasHazard()
 	for _, group := range groups {
 		var results []*result
 		for _, p := range group {
 			results = append(results, resultOf[p.request])
 		}
 
-		steps := strings.Join(appendNew([]string{readOtherResults}, a.limitedTo(results).advise()...), " ")
+		own := a.limitedTo(results)
+		steps := strings.Join(appendNew([]string{readOtherResults}, own.advise()...), " ")
+		if isInDanger && !own.rescue.hasHazard() {
+			steps = resolveOthersFirst
+		}
 		for i, res := range results {
 			res.Next = steps
 			if i >= maxRepeatedSteps {
@@ -47,11 +58,14 @@ func (a adviser) giveOwnSteps() bool {
 	return true
 }
 
-// limitedTo returns an adviser for some of the results. The claims of the others still count as named.
+// limitedTo returns an adviser for some of the results, as if the command had named only their claims.
 func (a adviser) limitedTo(results []*result) adviser {
 	a.results = results
-	limited := *a.rescue
-	limited.plans = a.plansToFinish(limited.snapshot)
-	a.rescue = &limited
+	a.rescue = a.rescue.newRescue(a.request.Namespace, a.plansToFinish(a.rescue.snapshot))
 	return a
+}
+
+// hasHazard reports whether stopping the pods of any plan would endanger data.
+func (r *rescue) hasHazard() bool {
+	return slices.ContainsFunc(r.refusals(), func(refused refusal) bool { return refused.isHazard })
 }

@@ -46,6 +46,24 @@ func TestEachResultHasItsOwnSteps(t *testing.T) {
 	}
 }
 
+// Scaling the application to zero would release wal too.
+func TestHazardStopsTheStepsOfOtherPVCs(t *testing.T) {
+	t.Parallel()
+	s := simulate(t, noVolumes, heldClaim("web"), heldClaim("data"), heldClaim("wal"), pod("db", "data", "wal"), pod("web", "web"), pinned)
+	report, _ := s.undelete("web data")
+	if web, data := report.Results[0].Next, report.Results[1].Next; web != resolveOthersFirst || !strings.Contains(data, "data wal") {
+		t.Errorf("web has the steps %q, and data has %q", web, data)
+	}
+}
+
+func TestOwnStepsHaveNoCommandThatIsRefused(t *testing.T) {
+	t.Parallel()
+	report, _ := simulate(t, behindUnready, deleting("data-db-0")).undelete("data-db-0 data-db-1")
+	if next := report.Results[1].Next; strings.Contains(next, "--restart") || !strings.Contains(report.Next, "--restart") {
+		t.Errorf("data-db-1 has the steps %q, and the report has %q", next, report.Next)
+	}
+}
+
 func TestOneGroupHasAllSteps(t *testing.T) {
 	t.Parallel()
 	report, _ := simulate(t, heldByWeb).undelete("--all")

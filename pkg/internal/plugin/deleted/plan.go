@@ -122,7 +122,7 @@ func (s *snapshot) planWrite(p plan) (plan, error) {
 	// opted out of rebinding.
 	hasHarmfulAnnotation := metav1.HasAnnotation(p.pv.ObjectMeta, storagehelpers.AnnBoundByController) ||
 		rebind.Excluded(p.pv)
-	p.needsWrite = givesAccess || hasHarmfulAnnotation || p.needsNewReceipt()
+	p.needsWrite = givesAccess || hasHarmfulAnnotation || s.needsNewReceipt(p)
 
 	// A reservation makes a Terminating claim Lost, and a kubelet that restarts then unmounts the
 	// volume under the running pod.

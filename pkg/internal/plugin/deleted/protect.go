@@ -117,25 +117,34 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 	reliedOnAttachment := v.deletedClaim == nil && v.awaitsDetach()
 	switch {
 	case reliedOnAttachment && v.mayBeErasedByRival():
-		u.doubts[v.pv.Name] = rivalDoubt
+		u.keepDoubt(ctx, v, rivalDoubt)
 	case reliedOnAttachment && !u.isStillAttached(ctx, v):
-		u.doubts[v.pv.Name] = lateDetachDoubt
-		u.recordLateDetach(ctx, v)
+		u.keepDoubt(ctx, v, "it may have been detached before it got the reclaim policy Retain")
 	}
 	return nil
 }
 
-// recordLateDetach leaves a receipt without a deadline, and updates v.pv. The reservation would write
-// one too, but it may be refused, and the next run would then see nothing but Retain.
-func (u *undeleter) recordLateDetach(ctx context.Context, v *volume) {
-	if v.state != released || u.dryRun != dryRunNone {
+// keepDoubt remembers a doubt, which may be "", until the reservation records it. That reservation
+// may be refused, so a released PV gets a receipt at once. keepDoubt then updates v.
+func (u *undeleter) keepDoubt(ctx context.Context, v *volume, doubt string) {
+	u.doubts[v.pv.Name] = doubt
+	if doubt == "" || v.state != released || v.hasDoubtedRelease() || u.dryRun != dryRunNone {
 		return
 	}
-	doubtful := receipt{From: cmp.Or(v.lastReceipt.From, v.claimKey.Name), To: v.lastReceipt.To}
-	// A failure must not hold up the reservation.
-	if written, err := u.write(ctx, v.pv, withReceipt(doubtful, v.pv.ResourceVersion)); err == nil {
-		v.pv = written
+
+	v.lastReceipt = receipt{
+		From:         cmp.Or(v.lastReceipt.From, v.claimKey.Name),
+		To:           v.lastReceipt.To,
+		ReleasedFrom: v.pv.Spec.ClaimRef.UID,
 	}
+	written, err := u.write(ctx, v.pv, withReceipt(v.lastReceipt, v.pv.ResourceVersion))
+	if err == nil {
+		v.pv = written
+		return
+	}
+	// v.pv keeps its version, so that no later write rests on changes that the command hasn't judged.
+	// Another failure must not hold up the reservation.
+	_, _ = u.write(ctx, v.pv, withReceipt(v.lastReceipt, anyVersion))
 }
 
 // isStillAttached reports whether one of the volume's known VolumeAttachments still exists. It is

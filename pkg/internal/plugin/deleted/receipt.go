@@ -25,6 +25,9 @@ type receipt struct {
 	// Released is the time of the release. It is set only if SafeUntil is missing because a read has
 	// failed, and lets a later run confirm the delete delay.
 	Released time.Time `json:"released,omitzero"`
+	// ReleasedFrom is the UID of the deleted claim. It is set only for a doubt about a volume that isn't
+	// reserved yet, and tells that doubt from one about an earlier deletion.
+	ReleasedFrom types.UID `json:"releasedFrom,omitempty"`
 	// Restart is nil unless --restart has reserved the volume.
 	Restart *restartRecord `json:"restart,omitempty"`
 }
@@ -73,6 +76,12 @@ func (v *volume) receipt() receipt {
 	return v.lastReceipt
 }
 
+// hasDoubtedRelease reports whether the volume is released, and an earlier run has doubted that its
+// data has survived this release.
+func (v *volume) hasDoubtedRelease() bool {
+	return v.state == released && v.lastReceipt.ReleasedFrom == v.pv.Spec.ClaimRef.UID
+}
+
 // formerName returns the name of the claim that had the volume before --as-claim renamed it, or "".
 func (v *volume) formerName() string {
 	if from := v.lastReceipt.From; from != v.claimKey.Name {
@@ -96,9 +105,10 @@ func (v *volume) isRescued() bool { return v.state == inUse && v.receipt().From 
 // needsNewReceipt reports whether a reserved volume's receipt fails to record a doubt, or records one
 // that has ended. A deadline stays even if it doesn't show that the data is safe, because the PV may
 // only have been restored from a backup.
-func (p plan) needsNewReceipt() bool {
+func (s *snapshot) needsNewReceipt(p plan) bool {
 	if p.safety.until.IsZero() {
-		return p.receipt().From == ""
+		// A later run that can see the sidecar may have no doubt about a manual reservation.
+		return p.receipt().From == "" && s.inventory.Err() == nil
 	}
 	return p.receipt().isDoubtful()
 }
@@ -109,8 +119,10 @@ func (p plan) newReceipt(restart *restartRecord) receipt {
 		// A renamed volume keeps its name from before --as-claim, so that this name still finds it.
 		From:      cmp.Or(p.formerName(), p.claimKey.Name),
 		SafeUntil: p.safety.until,
-		Released:  p.safety.released,
 		Restart:   restart,
+	}
+	if r.isDoubtful() {
+		r.Released = cmp.Or(p.safety.released, p.receipt().Released)
 	}
 	if p.target != p.claimKey && p.request.Claim != "" {
 		// A repeated run looks for the name that was requested.

@@ -43,7 +43,7 @@ var (
 // is to be copied or, in a dry run, to the PV as it would be afterwards.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 	// The new PV is released anew, so the reasons for a doubt will look outdated.
-	u.doubts[v.pv.Name] = u.doubtAbout(v)
+	u.keepDoubt(ctx, v, u.doubtAbout(v))
 	v.pv = withPendingExpansion(v.pv, v.boundClaim)
 	if u.dryRun == dryRunNone {
 		u.printManifest(v.pv)

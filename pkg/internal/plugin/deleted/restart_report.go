@@ -50,7 +50,7 @@ func (e restartResult) resultOf(p plan, retained sets.Set[string]) *result {
 	outcome, err := e.outcomeOf(p)
 	res.Outcome = outcome
 	if outcome == outcomeBound || outcome == outcomeRetained || outcome == outcomeReserved {
-		res.Doubt = e.rescue.doubtAbout(p.volume)
+		res.Doubt = e.rescue.remainingDoubt(p)
 	}
 	res.conclude(err)
 
@@ -68,6 +68,19 @@ func (e restartResult) resultOf(p plan, retained sets.Set[string]) *result {
 		e.rescue.describeRelated(res, p.request, retained)
 	}
 	return res
+}
+
+// remainingDoubt returns why the plan's data may be gone after a restart, or "".
+func (s *snapshot) remainingDoubt(p plan) string {
+	// The deadline in the receipt may well have passed before a claim was bound, and a dry run hasn't
+	// set the Retain that would keep an attached volume.
+	if p.state == inUse || (s.isEndangered(p.volume) && p.isDetachCertainlyAwaited()) {
+		return s.doubtAbout(p.volume)
+	}
+	if p.safety.covers(s.now) {
+		return ""
+	}
+	return p.safety.doubt
 }
 
 // outcomeOf returns how far the plan has got, and the error that says why it got no further. For a

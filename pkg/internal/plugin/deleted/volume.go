@@ -176,7 +176,13 @@ func (v *volume) deletionBegun() bool {
 // deletionSent reports whether the PV has the stamp of a DeleteVolume call that may have come after
 // its last release. Unlike the mark, that stamp prevents no rescue, and it stays on the PV.
 func (v *volume) deletionSent() bool {
-	if showsRelease(v.pv) || deletions.SentAt(v.pv).IsZero() {
+	if deletions.SentAt(v.pv).IsZero() {
+		return false
+	}
+	if v.hasDoubtedRelease() { // The PV may have been recreated, which gives it a later time of release.
+		return true
+	}
+	if showsRelease(v.pv) {
 		return waits.SentSinceRelease(v.pv)
 	}
 	// A reservation has erased the time of the release, so only a receipt can show that the stamp is older.
