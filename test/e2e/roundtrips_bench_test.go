@@ -175,6 +175,7 @@ func createWithStatus[T any](
 	updateStatus func(context.Context, *T, metav1.UpdateOptions) (*T, error),
 	object *T, setStatus func(*T),
 ) (*T, error) {
+	tb.Helper()
 	created, err := create(tb.Context(), object, metav1.CreateOptions{})
 	if err != nil {
 		return nil, err
