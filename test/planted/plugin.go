@@ -45,6 +45,16 @@ var pluginFaults = []coreFault{
 	{"NewPodJudgedLate", only(locate, "TestNewPodIsJudgedAsOfTheLeases"), locate + "/health_workload.go", "hasJustStarted := leadership.asOf", "if $ON { leadership.asOf = now }; $ANCHOR"},
 	{"SilentReviewTimeout", only(status, "TestReviewThatTimesOutIsReported"), impostors, "ctx.Err() != nil", unmet},
 
+	// The command explain shares its reads too eagerly.
+	{
+		"UnneededListIsUnknown", only("pkg/explain", "TestListThatWasNotNeededIsNotUnknown"), "pkg/internal/plugin/follow/reader.go",
+		"r.isReadingAhead = true", skipped,
+	},
+	{
+		"ClaimsReadAfterPVs", only("pkg/explain", "TestClaimIsReadBeforeThePVs"), "pkg/explain/reads.go",
+		"locate.Together(listClaims, start(inv.classes))", "if $ON { _ = inv.listStorage(ctx) }; $ANCHOR",
+	},
+
 	// A sidecar is matched with the wrong driver, or the Lease of a real one is ignored.
 	{"GuessDespiteFailedList", seenSidecar, assigning, "inv.Err() != nil", unmet},
 	{"ContestedGuessAccepted", seenSidecar, assigning, "contenders[sidecar.Candidates[0]] == 1", "($ON || $ANCHOR)"},

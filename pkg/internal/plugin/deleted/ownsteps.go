@@ -42,20 +42,24 @@ func (a adviser) giveOwnSteps() bool {
 		for _, p := range group {
 			results = append(results, resultOf[p.request])
 		}
-
-		own := a.limitedTo(results)
-		steps := strings.Join(appendNew([]string{readOtherResults}, own.advise()...), " ")
-		if isInDanger && !own.rescue.hasHazard() {
-			steps = resolveOthersFirst
-		}
-		for i, res := range results {
-			res.Next = steps
-			if i >= maxRepeatedSteps {
-				res.Next = "Follow the steps of PVC " + results[0].Claim + ", which cover this one too."
-			}
-		}
+		a.limitedTo(results).setSteps(isInDanger)
 	}
 	return true
+}
+
+// setSteps sets the Next of the adviser's results, which are one group. isInDanger says that a claim
+// in the namespace has a hazard.
+func (a adviser) setSteps(isInDanger bool) {
+	steps := strings.Join(appendNew([]string{readOtherResults}, a.advise()...), " ")
+	if isInDanger && !a.rescue.hasHazard() {
+		steps = resolveOthersFirst
+	}
+	for i, res := range a.results {
+		res.Next = steps
+		if i >= maxRepeatedSteps {
+			res.Next = "Follow the steps of PVC " + a.results[0].Claim + ", which cover this one too."
+		}
+	}
 }
 
 // limitedTo returns an adviser for some of the results, as if the command had named only their claims.

@@ -98,11 +98,13 @@ func groupByClaim(pods []*corev1.Pod) map[string][]*corev1.Pod {
 	return byClaim
 }
 
-// allClaimsOf returns the name of each claim of the pod once, including those of ephemeral volumes.
-func allClaimsOf(pod *corev1.Pod) []string {
+// allClaimsOf returns the name of each claim of the pods once, including those of ephemeral volumes.
+func allClaimsOf(pods ...*corev1.Pod) []string {
 	var names []string
-	for _, v := range pod.Spec.Volumes {
-		names = append(names, waits.ClaimName(pod, &v))
+	for _, pod := range pods {
+		for _, v := range pod.Spec.Volumes {
+			names = append(names, waits.ClaimName(pod, &v))
+		}
 	}
 	return distinct(names)
 }

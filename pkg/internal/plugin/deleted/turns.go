@@ -79,10 +79,7 @@ func (r *rescue) groups(plans []plan) [][]plan {
 		group := take(first)
 		// The group grows during this loop, so that each new member pulls in its own partners.
 		for i := 0; i < len(group); i++ {
-			var partners []string
-			for _, pod := range r.workloads.expectedByClaim[group[i].target.Name] {
-				partners = append(partners, allClaimsOf(pod)...)
-			}
+			partners := allClaimsOf(r.workloads.expectedByClaim[group[i].target.Name]...)
 			// If recreated claims took turns, replicas with the old data would run next to empty ones.
 			if group[i].situation == claimRecreated {
 				partners, recreated = append(partners, recreated...), nil
