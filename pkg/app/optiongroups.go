@@ -26,6 +26,13 @@ type ConnectionOptions struct {
 	// FeatureGates overrides the defaults of feature gates, by name (--feature-gates).
 	FeatureGates map[string]bool
 
+	// SecretCacheTTL is how long a provisioner Secret is reused before it is read again
+	// (--secret-cache-ttl). Zero disables the cache. It must not be negative.
+	SecretCacheTTL time.Duration
+	// SecretCacheMaxEntries limits the number of cached Secrets (--secret-cache-max-entries). It must
+	// be positive if SecretCacheTTL is, and is ignored otherwise.
+	SecretCacheMaxEntries int
+
 	// ShowVersion prints the version instead of running (--version). Only Main acts on it.
 	ShowVersion bool
 	// SetMaxProcs makes GOMAXPROCS follow the CPU limit (--automaxprocs). Only Main acts on it.
@@ -117,7 +124,7 @@ type CapacityOptions struct {
 // NodeOptions configure node deployment, with one instance on each node.
 type NodeOptions struct {
 	// Enabled restricts the sidecar to the node in the NODE_NAME variable (--node-deployment). If
-	// false, the other fields are ignored.
+	// false, PVLabelFilter must be false too, and the other fields are ignored.
 	Enabled bool
 	// ImmediateBinding makes this node compete with the others for PVCs with immediate binding
 	// (--node-deployment-immediate-binding).
@@ -129,6 +136,9 @@ type NodeOptions struct {
 	MaxDelay time.Duration
 	// Cleanup elects one instance to clean up after lost nodes (--node-deployment-cleanup).
 	Cleanup bool
+	// PVLabelFilter labels PersistentVolumes with their node, and leaves those of other nodes out of
+	// the watch (--node-deployment-pv-label-filter). It is an error to set it without Enabled.
+	PVLabelFilter bool
 }
 
 // ElectionOptions configure leader election.

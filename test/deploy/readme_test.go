@@ -9,7 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 )
 
-// upstreamFlags are the flags of external-provisioner v6.4.
+// upstreamFlags are the flags of external-provisioner v6.4, and those that it has merged since.
 var upstreamFlags = strings.Fields(`
 	csi-address kubeconfig master kube-api-qps kube-api-burst version automaxprocs feature-gates
 	volume-name-prefix volume-name-uuid-length default-fstype extra-create-metadata controller-publish-readonly
@@ -23,7 +23,8 @@ var upstreamFlags = strings.Fields(`
 	leader-election-retry-period leader-election-labels
 	http-endpoint metrics-address metrics-path enable-pprof
 	v vmodule logging-format log-flush-frequency log-text-split-stream log-json-split-stream log-text-info-buffer-size
-	log-json-info-buffer-size help`)
+	log-json-info-buffer-size help
+	secret-cache-ttl secret-cache-max-entries node-deployment-pv-label-filter`)
 
 // flag matches a flag in the usage text, flagRow a row in the table of new flags.
 var flag = regexp.MustCompile(`(?m)^\s+(?:-\w, )?--([a-z0-9-]+)`)

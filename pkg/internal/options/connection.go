@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/pflag"
 	cliflag "k8s.io/component-base/cli/flag"
@@ -21,6 +22,9 @@ type Connection struct {
 	Master       string
 	Limits       cluster.Limits
 	FeatureGates map[string]bool
+
+	SecretCacheTTL        time.Duration
+	SecretCacheMaxEntries int
 
 	ShowVersion bool
 	SetMaxProcs bool
@@ -44,6 +48,10 @@ func (c *Connection) addFlags(fs *pflag.FlagSet) {
 			"or if only --kube-api-burst is set. 0 means 5, and a negative value means no limit.")
 	fs.IntVar(&c.Limits.Burst, "kube-api-burst", limits.Burst,
 		"Burst for --kube-api-qps; must be positive. Defaults to 10 with --node-deployment, or if only --kube-api-qps is set.")
+	fs.DurationVar(&c.SecretCacheTTL, "secret-cache-ttl", 0,
+		"How long a provisioner Secret is reused for CreateVolume and DeleteVolume before it is read again. 0 disables the cache.")
+	fs.IntVar(&c.SecretCacheMaxEntries, "secret-cache-max-entries", 128,
+		"Maximum number of cached Secrets; must be positive with --secret-cache-ttl. The least recently used one is dropped first.")
 
 	fs.BoolVar(&c.ShowVersion, "version", false, "Print the version and exit.")
 	fs.BoolFunc("automaxprocs",
@@ -69,6 +77,12 @@ func (c *Connection) validate(env Environment, f *Findings) {
 	}
 	f.warnIf(env.Kubeconfig != "" && c.Kubeconfig != "" && !c.AsKubectl,
 		"the environment variable KUBECONFIG (%s) overrides --kubeconfig (%s)", env.Kubeconfig, c.Kubeconfig)
+
+	f.notNegative("secret-cache-ttl", c.SecretCacheTTL)
+	if c.SecretCacheTTL > 0 && c.SecretCacheMaxEntries < 1 {
+		f.Errorf("--secret-cache-max-entries must be at least 1, got %d: to disable the cache, set --secret-cache-ttl=0",
+			c.SecretCacheMaxEntries)
+	}
 
 	gates, notes, err := features.Resolve(c.FeatureGates)
 	f.addErrors("feature-gates", err)

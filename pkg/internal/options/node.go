@@ -14,6 +14,7 @@ type Node struct {
 	BaseDelay        time.Duration
 	MaxDelay         time.Duration
 	Cleanup          bool
+	PVLabelFilter    bool
 }
 
 func (*Node) title() string { return "Node deployment" }
@@ -31,11 +32,16 @@ func (n *Node) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&n.Cleanup, "node-deployment-cleanup", false,
 		"Elect one instance to clean up after lost nodes: PVCs whose selected node has no driver, and PersistentVolumes, "+
 			"operation Leases and CSIStorageCapacity objects of deleted nodes.")
+	fs.BoolVar(&n.PVLabelFilter, "node-deployment-pv-label-filter", false,
+		"Label PersistentVolumes with their node, and don't watch those that belong to other nodes. Needs --node-deployment.")
 }
 
 func (n *Node) validate(env Environment, f *Findings) {
 	f.warnIf(n.Cleanup && !n.Enabled, "--node-deployment-cleanup has no effect without --node-deployment")
 	if !n.Enabled {
+		if n.PVLabelFilter {
+			f.Errorf("--node-deployment-pv-label-filter needs --node-deployment: add that flag, or remove this one")
+		}
 		return
 	}
 	if env.NodeName == "" {

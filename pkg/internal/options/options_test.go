@@ -31,10 +31,10 @@ func parse(t *testing.T, env Environment, args ...string) *Options {
 	return o
 }
 
-// contractFlags are the 51 flags that a drop-in has, with the defaults that it has; only the rate limits are higher.
+// contractFlags are the 54 flags that a drop-in has, with the defaults that it has; only the rate limits are higher.
 var contractFlags = map[string]string{
 	"csi-address": "/run/csi/socket", "kubeconfig": "", "master": "", "kube-api-qps": "50", "kube-api-burst": "100", "version": "false",
-	"automaxprocs": "", "feature-gates": "",
+	"automaxprocs": "", "feature-gates": "", "secret-cache-ttl": "0s", "secret-cache-max-entries": "128",
 	"volume-name-prefix": "pvc", "volume-name-uuid-length": "-1", "default-fstype": "", "extra-create-metadata": "false",
 	"controller-publish-readonly": "false", "prevent-volume-mode-conversion": "true", "strict-topology": "false", "immediate-topology": "true",
 	"timeout": "10s", "retry-interval-start": "1s", "retry-interval-max": "5m0s", "worker-threads": "100", "cloning-protection-threads": "1",
@@ -42,6 +42,7 @@ var contractFlags = map[string]string{
 	"enable-capacity": "false", "capacity-ownerref-level": "1", "capacity-poll-interval": "1m0s", "capacity-for-immediate-binding": "false",
 	"kube-api-capacity-qps": "10", "kube-api-capacity-burst": "20",
 	"node-deployment": "false", "node-deployment-immediate-binding": "true", "node-deployment-base-delay": "20s", "node-deployment-max-delay": "1m0s",
+	"node-deployment-pv-label-filter": "false",
 	"leader-election": "false", "leader-election-namespace": "", "leader-election-lease-duration": "15s", "leader-election-renew-deadline": "10s",
 	"leader-election-retry-period": "5s", "leader-election-labels": "",
 	"http-endpoint": "", "metrics-address": "", "metrics-path": "/metrics", "enable-pprof": "false",
@@ -52,8 +53,8 @@ var contractFlags = map[string]string{
 // The recorded help has the defaults of the other flags.
 func TestFlagsAreThoseOfTheContract(t *testing.T) {
 	t.Parallel()
-	if len(contractFlags) != 51 {
-		t.Errorf("%d flags in the table of the contract, want 51", len(contractFlags))
+	if len(contractFlags) != 54 {
+		t.Errorf("%d flags in the table of the contract, want 54", len(contractFlags))
 	}
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	New(Environment{}).AddFlags(all)
