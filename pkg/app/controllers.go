@@ -118,6 +118,7 @@ func (b *builder) volumeControllers(
 		History:       history.NewInquirer(pvHistory.Existed),
 		SnapshotPolls: b.clients.SnapshotPolls,
 		Ownership:     ownership,
+		Labeler:       b.labeler(),
 		MayCall:       b.mayCall,
 		CreateTimeout: b.driver.CreateTimeout,
 		Workers:       work.Creating(),

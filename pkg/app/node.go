@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -56,6 +57,18 @@ func (b *builder) ownership(ctx context.Context, recorder *events.Recorder) (pro
 	ownership.Peers = peers
 	b.background = append(b.background, task{"peers", peers.Run})
 	return ownership, nil
+}
+
+// labeler returns the component that labels this node's PVs, and adds the background task that corrects
+// the labels of existing ones. Without --node-deployment-pv-label-filter it returns nil.
+func (b *builder) labeler() *nodelabel.Labeler {
+	if !b.options.Node.PVLabelFilter {
+		return nil
+	}
+	node := b.options.NodeName()
+	labeler := &nodelabel.Labeler{Driver: b.settings.Driver, Node: node, ManagedBy: capacity.ManagedBy(node)}
+	b.background = append(b.background, task{"PV labels", func(ctx context.Context) { labeler.Run(ctx, b.clients.Background) }})
+	return labeler
 }
 
 // addNodeCleanup adds the background task for --node-deployment-cleanup, which removes what lost

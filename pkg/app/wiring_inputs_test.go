@@ -119,6 +119,9 @@ var omissible = []string{
 	"OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE",
 }
 
+// labelFilter is an error without --node-deployment, so a setup never has it alone.
+const labelFilter = "--node-deployment-pv-label-filter"
+
 // switches has the inputs that are either on or off.
 var switches = []string{
 	"--leader-election",
@@ -139,6 +142,7 @@ var switches = []string{
 	"--capacity-respect-allowed-topologies",
 	"--node-deployment-immediate-binding",
 	"--node-deployment-cleanup",
+	labelFilter,
 
 	"gate Topology",
 	"gate VolumeAttributesClass",
@@ -216,13 +220,20 @@ func setups(collector string) iter.Seq2[string, setup] {
 func (s setup) with(name, value string) setup {
 	s.inputs = maps.Clone(s.inputs)
 	s.inputs[name] = value
-	return s
+	return s.valid()
 }
 
 func (s setup) without(names ...string) setup {
 	s.inputs = maps.Clone(s.inputs)
 	for _, name := range names {
 		delete(s.inputs, name)
+	}
+	return s.valid()
+}
+
+func (s setup) valid() setup {
+	if s.inputs["--node-deployment"] == unset {
+		delete(s.inputs, labelFilter)
 	}
 	return s
 }

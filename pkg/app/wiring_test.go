@@ -177,6 +177,7 @@ func wantedWiring(s setup) wiring {
 		onNode     = s.has("--node-deployment")
 		publishes  = s.has("--enable-capacity")
 		cleansUp   = onNode && s.has("--node-deployment-cleanup")
+		labelsPVs  = s.has(labelFilter)
 		hasPeers   = onNode && s.has("--node-deployment-immediate-binding")
 		traces     = s.has("--otlp-endpoint")
 		topology   = s.has("gate Topology") && s.has("service VOLUME_ACCESSIBILITY_CONSTRAINTS")
@@ -235,7 +236,7 @@ func wantedWiring(s setup) wiring {
 	w["process"] = fields{
 		// They stop in the reverse order.
 		"tasks": when(traces, "traces,") + "events,driver,caches," + when(publishes, "capacity objects,") +
-			when(hasPeers, "peers,") + when(cleansUp, "node cleanup,") + "cache check," +
+			when(hasPeers, "peers,") + when(labelsPVs, "PV labels,") + when(cleansUp, "node cleanup,") + "cache check," +
 			when(elected, "leader election,") + when(!elected, "controllers,") + "runtime",
 		"collector": s.get("--otlp-endpoint"),
 	}
@@ -357,6 +358,7 @@ func wantedWiring(s setup) wiring {
 		"History":       "history.Inquirer",
 		"SnapshotPolls": "SnapshotPolls client",
 		"Ownership":     when(onNode, "nodedeployment.Ownership"),
+		"Labeler":       when(labelsPVs, "nodelabel.Labeler"),
 		"MayCall":       "app.builder.mayCall",
 		"CreateTimeout": "driver.Driver.CreateTimeout",
 		"Workers":       cmp.Or(s.get("--create-threads"), s.get("--worker-threads")),

@@ -78,6 +78,11 @@ func (c *Cache) currentVersion(ctx context.Context, cached string) (string, erro
 func (c *Cache) distrust() {
 	c.catchUp.noteAhead()
 	c.distrusted.Store(true)
+	c.stopWatch()
+}
+
+// stopWatch ends the cache's watch. tryWatch then decides whether it may be resumed.
+func (c *Cache) stopWatch() {
 	if w := c.latestWatch.Load(); w != nil {
 		(*w).Stop()
 	}

@@ -93,6 +93,8 @@ type Cache struct {
 
 	// filter is set if the cache stores only the objects that one node needs.
 	filter *filter
+	// selection is set if the API server may leave out the PVs of other nodes.
+	selection *selection
 
 	// reusesEntries keeps the cached entry of an object that arrives unchanged; see Cache.reuse. It
 	// requires that trim doesn't write to an object that it has already trimmed.
@@ -103,7 +105,7 @@ type Cache struct {
 	listedAnyVersion atomic.Bool
 	// distrusted means that the cache was ahead of the API server, and has not listed since.
 	distrusted atomic.Bool
-	// latestWatch is kept so that distrust and restartWatch can stop it.
+	// latestWatch is kept so that stopWatch and restartWatch can stop it.
 	latestWatch atomic.Pointer[watch.Interface]
 	// restartedAt is the version at which restartWatch last acted. Only the running check uses it.
 	restartedAt string

@@ -86,12 +86,14 @@ func (c *Cache) readTarget(ctx context.Context) {
 // returns true for a resource that isn't watched. While it returns false, read from the API server
 // before an irreversible step. Don't wait for it, because the cache of a resource that seldom
 // changes may get its next version only from a bookmark, a minute later.
+//
+// It also returns false while a node lists the PVs that its label selector has hidden until now.
 func (i *Informers) CaughtUp(resource Resource) bool {
 	c := map[Resource]*Cache{Claims: i.claims, PVs: i.pvs, Attachments: i.attachments}[resource]
 	switch {
 	case c == nil, c.isIgnored(): // The resource isn't watched, or may not be read.
 		return true
-	case !c.HasSynced(), c.distrusted.Load():
+	case !c.HasSynced(), c.distrusted.Load(), c.selection.lacksPVs():
 		return false
 	}
 	return !i.mayBeStale(c) || c.catchUp.reached(c.version)

@@ -26,6 +26,8 @@ const evictedUID types.UID = "evicted-from-cache"
 type filter struct {
 	needs   func(obj runtime.Object) bool
 	example runtime.Object
+	// selection is that of the cache, and may be nil.
+	selection *selection
 
 	// held names the objects that have been passed to the informer. The informer's store can't
 	// answer that question, because it is updated later.
@@ -56,6 +58,9 @@ func (f *filter) beginList() {
 		f.listed = sets.New[cache.ObjectName]()
 	}
 }
+
+// acceptList reports whether the current list, which is complete, may replace the informer's content.
+func (f *filter) acceptList() bool { return f == nil || f.selection.acceptList(f.held, f.listed) }
 
 // endList must be called only for a complete list, which replaces the content of the informer.
 func (f *filter) endList() {
@@ -182,7 +187,8 @@ func (w *filteredWatch) run(ctx context.Context, source watch.Interface, version
 	}
 }
 
-// forward sends an event to the reflector. It returns false if the watch has been stopped.
+// forward sends an event to the reflector. It returns false if the watch has been stopped, or must end
+// because the event can't be trusted.
 func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object metav1.Object) bool {
 	name := cache.MetaObjectToName(object)
 	var onceSent func()
@@ -196,10 +202,17 @@ func (w *filteredWatch) forward(ctx context.Context, event watch.Event, object m
 			event = watch.Event{Type: watch.Bookmark, Object: w.stub(cache.ObjectName{}, "", object.GetResourceVersion())}
 		}
 	case watch.Deleted:
+		if w.selection.mayHide(event.Object) {
+			return false
+		}
 		onceSent = func() { w.release(name) }
 	case watch.Bookmark:
 		if w.listed != nil && object.GetAnnotations()[metav1.InitialEventsAnnotationKey] == "true" {
-			onceSent = w.endList // This bookmark ends a streaming list.
+			// This bookmark ends a streaming list.
+			if !w.acceptList() {
+				return false
+			}
+			onceSent = w.endList
 		}
 	}
 

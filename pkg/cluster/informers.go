@@ -141,7 +141,9 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		i.attachments.optional = !cfg.Attachments
 	}
 	if scope := nodecache.Of(cfg.Client); scope != nil { // The sidecar serves a single node.
-		i.limitTo(scope, trim)
+		if err := i.limitTo(scope, trim); err != nil {
+			return nil, err
+		}
 	}
 	i.prepareForManyVolumes(cfg.Client)
 	i.registerCaches()

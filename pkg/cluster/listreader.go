@@ -76,6 +76,7 @@ func (l *listReader) list(
 		defer cancel()
 	}
 
+	options = c.selection.applyTo(options)
 	stream, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
 	if err != nil {
 		return nil, 0, err

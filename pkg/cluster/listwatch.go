@@ -59,6 +59,7 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 	// request fails, it passes an empty version to get a consistent read. A cache may use the API
 	// server's watch cache either for all lists but the consistent ones, or only for its first list.
 	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
+	c.selection.beginList()
 	c.filter.beginList()
 	if fromWatchCache {
 		list, err = c.listFromWatchCache(ctx, version)
@@ -67,6 +68,9 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 	}
 	if err != nil {
 		return nil, err
+	}
+	if !c.filter.acceptList() {
+		return nil, errSelectorDropped
 	}
 	c.filter.endList()
 
@@ -203,6 +207,9 @@ func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch
 			return nil, err
 		}
 	}
+	if options.SendInitialEvents != nil {
+		c.selection.beginList()
+	}
 	w, err := c.watch(ctx, options)
 	if options.SendInitialEvents != nil && utilnet.IsConnectionRefused(err) {
 		c.watchFailed(ctx, nil, err) // The reflector would retry this without reporting it.
@@ -214,7 +221,12 @@ func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch
 	c.noteGranted()
 
 	// Store w before reading c.distrusted, so that a concurrent distrust either stops w or is seen below.
+	// The same goes for a selector that is dropped.
 	c.latestWatch.Store(&w)
+	if c.selection.needsList() {
+		w.Stop()
+		return nil, errSelectorDropped
+	}
 	if options.SendInitialEvents != nil { // A streaming list replaces the content of the cache.
 		c.distrusted.Store(false)
 	} else if c.distrusted.Load() {

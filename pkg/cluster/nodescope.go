@@ -11,7 +11,7 @@ import (
 
 // limitTo makes the caches of PVs and PVCs store only what one node needs. With --node-deployment,
 // each node runs a sidecar, whose memory should not grow with the volumes of the other nodes.
-func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
+func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) error {
 	scope.Attach(nodecache.Caches{
 		Class:          i.Class,
 		Claim:          i.Claim,
@@ -26,6 +26,10 @@ func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) {
 	i.claims.filterBy(&corev1.PersistentVolumeClaim{}, func(obj runtime.Object) bool {
 		return scope.NeedsClaim(as[*corev1.PersistentVolumeClaim](obj))
 	})
+	if scope.PVSelector() == "" {
+		return nil
+	}
+	return i.selectPVs(scope)
 }
 
 // awaitClassesIfNeeded blocks until the StorageClasses have synced or ctx ends, but only if c is the

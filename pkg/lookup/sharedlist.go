@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,10 +15,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/apimachinery/pkg/util/wait"
+	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 )
 
 // caughtUpPoll is how often a running LIST request checks whether the informer cache has caught up,
@@ -38,8 +41,14 @@ type nameIndex map[string][]string
 // value is ready for use, and a sharedList is safe for concurrent use.
 type sharedList[Index nameIndex | *volumeList] struct {
 	listing singleflight.Group
-	// index is the result of the list. It is nil before the list, and after the cache has caught up.
-	index atomic.Pointer[Index]
+	// result is nil before the list, and after the cache has caught up.
+	result atomic.Pointer[listResult[Index]]
+}
+
+type listResult[Index any] struct {
+	index Index
+	// selector is the label selector that the node had for PVs before the list, if any.
+	selector string
 }
 
 // get returns the index of the listed objects, or nil if the cache has caught up. The index is
@@ -51,14 +60,16 @@ func (s *sharedList[Index]) get(
 	ctx context.Context, cache Cache, resource cluster.Resource, list func(context.Context) (Index, error),
 ) (Index, error) {
 	if cache.CaughtUp(resource) {
-		s.index.Store(nil)
+		s.result.Store(nil)
 		return nil, nil
 	}
 
-	// All callers use the same empty key, so they share one request.
-	result, err, _ := s.listing.Do("", func() (any, error) {
-		if index := s.index.Load(); index != nil {
-			return *index, nil
+	// All callers share one request. But once a node has dropped its selector, an earlier list is
+	// both incomplete and outdated.
+	selector := nodecache.Of(cache).PVSelector()
+	result, err, _ := s.listing.Do(selector, func() (any, error) {
+		if earlier := s.result.Load(); earlier != nil && earlier.selector == selector {
+			return earlier.index, nil
 		}
 		listCtx, cancel := untilCaughtUp(ctx, cache, resource)
 		defer cancel()
@@ -68,7 +79,7 @@ func (s *sharedList[Index]) get(
 			return Index(nil), nil
 		}
 		if err == nil {
-			s.index.Store(&index)
+			s.result.Store(&listResult[Index]{index, selector})
 		}
 		return index, err
 	})
@@ -104,9 +115,7 @@ func (r *Reader) listedVolumes(ctx context.Context) (*volumeList, error) {
 
 func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 	list := &volumeList{cached: sets.New[string](), others: guard.Index{}}
-	for pv, err := range cluster.Items[corev1.PersistentVolume](
-		ctx, r.deletionClient().CoreV1().PersistentVolumes().List,
-	) {
+	for pv, err := range r.selectedPVs(ctx, r.deletionClient()) {
 		if err != nil {
 			return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 		}
@@ -127,6 +136,16 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 		}
 	}
 	return list, nil
+}
+
+// selectedPVs lists the PersistentVolumes with the label selector of the cache, if that has one.
+func (r *Reader) selectedPVs(ctx context.Context, client kubernetes.Interface) iter.Seq2[*corev1.PersistentVolume, error] {
+	selector := nodecache.Of(r.Cache).PVSelector()
+	return cluster.Items[corev1.PersistentVolume](ctx,
+		func(ctx context.Context, options metav1.ListOptions) (*corev1.PersistentVolumeList, error) {
+			options.LabelSelector = selector
+			return client.CoreV1().PersistentVolumes().List(ctx, options)
+		})
 }
 
 func sameVersion(a, b metav1.Object) bool {

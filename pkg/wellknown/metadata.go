@@ -68,7 +68,11 @@ const (
 	AnnForeignUntil = "provisioner.storage.kubernetes.io/foreign-until"
 )
 
-// Labels of CSIStorageCapacity objects.
+// LabelNodeGroup on a PV is derived from the name of the only node that can reach it. With
+// --node-deployment-pv-label-filter, the nodes of other groups don't watch that PV.
+const LabelNodeGroup = "provisioner.storage.kubernetes.io/node-group"
+
+// Labels of CSIStorageCapacity objects and, with --node-deployment-pv-label-filter, of PVs.
 const (
 	// LabelDriverName is the driver that an object is for.
 	LabelDriverName = "csi.storage.k8s.io/drivername"

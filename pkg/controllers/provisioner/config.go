@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
@@ -73,6 +74,9 @@ type Config struct {
 	SnapshotPolls snapclientset.Interface
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
+	// Labeler is nil unless new PersistentVolumes get the labels of their node
+	// (--node-deployment-pv-label-filter).
+	Labeler *nodelabel.Labeler
 	// MayCall is optional. It returns an error while Driver rejects all calls, because the driver
 	// is not connected or this process may have lost the leader lease.
 	MayCall func() error

@@ -25,6 +25,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -69,6 +70,8 @@ type Controller struct {
 	node      string
 	ownership Ownership
 	contender optional.Contender
+	// labeler may be nil.
+	labeler *nodelabel.Labeler
 
 	settings provisioning.Settings
 	instance provisioning.Instance
@@ -154,6 +157,7 @@ func newController(cfg Config) (c *Controller, err error) {
 		tracer:       cfg.Tracer,
 		node:         cfg.Reader.Node,
 		ownership:    cfg.Ownership,
+		labeler:      cfg.Labeler,
 		workers:      cfg.Workers,
 		retryStart:   cfg.RetryStart,
 		retryMax:     cfg.RetryMax,

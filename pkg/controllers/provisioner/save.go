@@ -88,7 +88,8 @@ func (c *Controller) trySave(
 func (c *Controller) createPV(
 	ctx context.Context, p *pass, s provisioning.Unsaved, standing provisioning.Standing,
 ) provisioning.Input {
-	pv := s.ToSave(standing == provisioning.Orphaned)
+	// The node's labels aren't part of the plan, so a recovered operation gets them too.
+	pv := c.labeler.Labeled(s.ToSave(standing == provisioning.Orphaned))
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	if err != nil {
 		return c.classifySaveError(ctx, p, s, standing, err)

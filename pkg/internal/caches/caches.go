@@ -80,6 +80,9 @@ func newCaches(
 			Node:       o.NodeName(),
 			Topology:   identity.Node.GetAccessibleTopology(),
 		})
+		if o.Node.PVLabelFilter {
+			scope.SelectPVs(klog.FromContext(ctx), o.Node.Cleanup)
+		}
 	}
 
 	informers, readerCache, err := newInformers(informersConfig(o, clients, settings, translator), scope)

@@ -10,6 +10,9 @@
 // A dropped change becomes a bookmark, so the cache's resource version still advances. If a dropped
 // object is deleted while the cache has to list again, handlers don't learn of that deletion.
 //
+// With --node-deployment-pv-label-filter, the API server already leaves out most PVs of other nodes.
+// selector.go decides when that is safe.
+//
 // # Why each reader is safe
 //
 // A local PV is a PV of this driver that this node has created or can reach. A guard is a check
@@ -35,8 +38,8 @@
 //   - The node cleanup handles only released PVs and unbound PVCs, and reads a PV and its PVC
 //     before it removes the PV.
 //   - Rebinding takes only names from the caches, and reads the objects. When a class begins to
-//     rebind, the node doesn't list again. Instead, it remembers the volume of each deleted PVC
-//     until it sees the release. It may forget the volume after 15 minutes.
+//     rebind, the node lists again only if it has used a selector. It remembers the volume of each
+//     deleted PVC until it sees the release, but may forget the volume after 15 minutes.
 //   - The node that provisions a clone reads a source that its cache lacks. The design page says
 //     when the other nodes do.
 //   - The sidecar counts the delayed volumes that cause requests by kube-controller-manager. The count

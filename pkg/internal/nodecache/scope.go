@@ -2,11 +2,13 @@ package nodecache
 
 import (
 	"slices"
+	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
+	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
@@ -24,6 +26,10 @@ const uniqueDigits = 16
 type Scope struct {
 	instance provisioning.Instance
 	caches   Caches
+
+	// selector is nil unless the API server leaves out the PVs of other nodes; see selector.go.
+	selector atomic.Pointer[string]
+	logger   klog.Logger
 }
 
 // Caches are the lookups that the rules need. They return nothing for an object that isn't stored.
@@ -81,10 +87,13 @@ func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 // --volume-name-uuid-length shortens the UID in names. The PVC of that new volume must be refused
 // before the driver is called.
 func (s *Scope) nameMayCollide(pv *corev1.PersistentVolume) bool {
+	return s.hasShortNames() && volume.UIDIn(pv.Name) == ""
+}
+
+func (s *Scope) hasShortNames() bool {
 	settings := &s.instance.Settings
 	digits := settings.VolumeNameUUIDLength
-	hasShortNames := settings.VolumeNameTemplate.Text == "" && digits >= 0 && digits < uniqueDigits
-	return hasShortNames && volume.UIDIn(pv.Name) == ""
+	return settings.VolumeNameTemplate.Text == "" && digits >= 0 && digits < uniqueDigits
 }
 
 // mayRebind reports whether the class of pv may give the volume to the next PVC of the same name.
