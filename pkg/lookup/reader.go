@@ -17,6 +17,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -60,6 +61,8 @@ type Reader struct {
 	// to DeletionClient.
 	BeforeSaveClient kubernetes.Interface
 
+	// Secrets caches the provisioner Secrets. It is nil without --secret-cache-ttl, and is usable even then.
+	Secrets *secretcache.Cache
 	// Topologies is nil if the driver does not support topology.
 	Topologies Topologies
 	// Translator is nil if the driver replaces no in-tree plugin.

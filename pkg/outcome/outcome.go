@@ -107,6 +107,11 @@ func Slow(err error) bool {
 // Unknown for an error without a gRPC status.
 func Code(err error) codes.Code { return status.Code(err) }
 
+// RefusesCredentials reports whether the code means that the driver hasn't accepted the call's Secret.
+func RefusesCredentials(code codes.Code) bool {
+	return code == codes.Unauthenticated || code == codes.PermissionDenied
+}
+
 // CodeName returns the name of the gRPC code of err, or "none" if err has no gRPC status.
 func CodeName(err error) string {
 	if !hasStatus(err) {

@@ -28,6 +28,8 @@ type Call struct {
 	// CutOff reports that the call was ended by the sidecar's timeout or by a lost connection,
 	// rather than by a response from the driver.
 	CutOff bool
+	// ReusedSecret reports that the call's Secret came from the cache, and so may have been outdated.
+	ReusedSecret bool
 }
 
 // Calls summarizes the CreateVolume calls for one claim, which together are called an operation. It
@@ -43,7 +45,7 @@ type Calls struct {
 	Unanswered bool
 	// MayBeRunning reports that a call may still be running. It implies Unanswered.
 	MayBeRunning bool
-	// LastFinal reports that the last answer was a final error.
+	// LastFinal reports that the last answer was a final error, which a reused Secret can't have caused.
 	LastFinal bool
 	// LastInvalid reports that the last answer was InvalidArgument. It implies LastFinal.
 	LastInvalid bool
@@ -53,6 +55,8 @@ type Calls struct {
 	mayRunSince time.Time
 	// driverIdle reports that the last answer showed that the driver is not working on the volume.
 	driverIdle bool
+	// secretInDoubt reports that the last answer was a final error that a reused Secret may have caused.
+	secretInDoubt bool
 }
 
 // unknownCalls returns the summary for calls that have no known result and may still be running.
@@ -62,11 +66,16 @@ func unknownCalls(now time.Time) Calls {
 
 // after returns the summary with one more failed call added.
 func (c Calls) after(call Call, now time.Time) Calls {
-	c.LastFinal = call.Outcome == outcome.Failed || call.Outcome == outcome.Reschedule
-	c.LastInvalid = c.LastFinal && call.Code == codes.InvalidArgument
-	c.Unanswered = c.Unanswered || !c.LastFinal
+	isFinal := call.Outcome == outcome.Failed || call.Outcome == outcome.Reschedule
+	c.Unanswered = c.Unanswered || !isFinal
 
-	c.driverIdle = !call.MayBeRunning
+	// Drivers refuse an outdated password with any code, so such an error says nothing about the volume.
+	// The code is OK if the driver has accepted the Secret, but has returned an unusable volume.
+	c.secretInDoubt = isFinal && call.ReusedSecret && call.Code != codes.OK
+	c.LastFinal = isFinal && !c.secretInDoubt
+	c.LastInvalid = c.LastFinal && call.Code == codes.InvalidArgument
+
+	c.driverIdle = !call.MayBeRunning && !c.secretInDoubt
 	if call.MayBeRunning {
 		c.MayBeRunning = true
 		c.mayRunSince = now
@@ -78,8 +87,7 @@ func (c Calls) after(call Call, now time.Time) Calls {
 // operation. The error must be final, and the call must have begun after the earlier calls had time
 // to end. An error about credentials doesn't count, because it says nothing about the volume.
 func (c Calls) settledBy(last Call, spacing time.Duration) bool {
-	aboutVolume := last.Code != codes.Unauthenticated && last.Code != codes.PermissionDenied
-	return c.LastFinal && aboutVolume && c.Wait(last.Start, spacing) == 0
+	return c.LastFinal && !outcome.RefusesCredentials(last.Code) && c.Wait(last.Start, spacing) == 0
 }
 
 // Wait returns how much longer an earlier call is assumed to be running. It does not block. A final

@@ -9,6 +9,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 )
 
 // When an operation ends, after calls at these seconds. The spacing is 10 seconds.
@@ -79,6 +81,19 @@ func TestSpacing(t *testing.T) {
 		m := Machine{CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return timeout }}
 		if got := m.Spacing(&Plan{}); got != want {
 			t.Errorf("with a timeout of %s: %s, want %s", timeout, got, want)
+		}
+	}
+}
+
+// The driver may still be creating the volume, so a request for another topology could create a second one.
+func TestErrorWithAReusedSecretKeepsTheRecordedRequest(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for _, reused := range []bool{true, false} {
+		refused := Call{Outcome: outcome.Failed, Code: codes.Internal, ReusedSecret: reused}
+		op := Operation{Plan: &Plan{}, Calls: unknownCalls(now).after(refused, now)}
+		if got := op.mustRepeatRecordedRequest(now); got != reused {
+			t.Errorf("with ReusedSecret %v, the request must be repeated: %v", reused, got)
 		}
 	}
 }

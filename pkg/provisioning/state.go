@@ -61,6 +61,9 @@ type Unsaved struct {
 	failedDeletes int
 }
 
+// DeletionHasFailed reports whether an attempt to delete the volume has failed.
+func (s Unsaved) DeletionHasFailed() bool { return s.failedDeletes > 0 }
+
 // Retains reports whether the PersistentVolume is saved with the reclaim policy Retain, regardless
 // of its class. orphaned means that the claim no longer needs the volume. The volume may still hold
 // data if another provisioner has given it to the claim in the meantime (Progress.Unattended).

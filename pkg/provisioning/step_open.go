@@ -374,6 +374,13 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 	return PrepareCall{Plan: &repeated}
 }
 
+// NeedsLatestSecret reports whether the next CreateVolume call must not rely on a cached Secret. Only
+// such a call can confirm a final error. An orphaned operation is given up after a while, so it can't
+// wait for an outdated entry to expire.
+func (op Operation) NeedsLatestSecret() bool {
+	return op.Calls.LastFinal || op.Calls.secretInDoubt || !op.Progress.OrphanedSince.IsZero()
+}
+
 // retried begins another call of an open operation. The request is written to the Lease first.
 func (m Machine) retried(op Operation, in Retried, now time.Time) (State, []Action) {
 	var actions []Action

@@ -54,7 +54,7 @@ var (
 	failedReads = only("pkg/internal/sweep", "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = slices.Concat(featureFaults, wiringFaults)
+var coreFaults = slices.Concat(featureFaults, secretCacheFaults, wiringFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.
@@ -95,7 +95,7 @@ var featureFaults = []coreFault{
 
 	// The calls without their Secret, and the failed reads that count as "gone".
 	{"UnusableWithoutSecret", secrets, provisioner + "/cleanup.go", "for try := 1; ; try++ {", "$ANCHOR if $ON { secret = nil }"},
-	{"UnsavedWithoutSecret", secrets, provisioner + "/cleanup.go", "secret, err := c.readSecret(ctx, s.Plan)", "$ANCHOR; if $ON { secret = nil }"},
+	{"UnsavedWithoutSecret", secrets, provisioner + "/cleanup.go", "secret, _, err := c.readSecret(ctx, s.Plan, s.DeletionHasFailed())", "$ANCHOR; if $ON { secret = nil }"},
 	{"UnreadTwinIsGone", failedReads, deleter + "/live_twins.go", "live.twins[name] = twin", "$ANCHOR; if $ON { err = nil }"},
 	{"UnreadTwinPVCIsGone", failedReads, deleter + "/live_twins.go", "live.reader.Claimant(ctx, twin); err != nil", unmet},
 	{"UnreadPVCIsGone", failedReads, deleter + "/live.go", "return errClaim", "if $ON { errClaim = nil }; $ANCHOR"},

@@ -8,16 +8,16 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// deleteCall holds a CSI DeleteVolume request, the values of its Secret and, later, its result.
+// deleteCall holds a CSI DeleteVolume request, its Secret and, later, its result.
 type deleteCall struct {
 	provisioning.Deletion
-	secrets map[string]string
+	// loadedSecret is nil if the call has no Secret.
+	loadedSecret *corev1.Secret
 
 	// sent reports that the call has reached the driver, or may have.
 	sent bool
@@ -58,7 +58,7 @@ func (c *Controller) readSecret(ctx context.Context, call *deleteCall) error {
 	if ref == nil {
 		return nil
 	}
-	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
+	secret, _, err := c.reader.Secrets.Get(ctx, c.client, ref)
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
@@ -68,16 +68,17 @@ func (c *Controller) readSecret(ctx context.Context, call *deleteCall) error {
 		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",
 			ref.Name, ref.Namespace, call.PV.Name, err)
 	default:
-		call.secrets = cluster.SecretValues(secret)
+		call.loadedSecret = secret
 	}
 	return nil
 }
 
-// observeResult passes the driver's response to the queue, warns of a missing Secret, and returns
-// call.err.
+// observeResult passes the driver's response to the queue and the cache of Secrets, warns of a missing
+// Secret, and returns call.err.
 func (c *Controller) observeResult(ctx context.Context, call *deleteCall) error {
 	if call.sent {
 		loop.ObserveCall(ctx, call.err)
+		c.reader.Secrets.ObserveCall(call.loadedSecret, call.err)
 	}
 	switch {
 	case call.err == nil:

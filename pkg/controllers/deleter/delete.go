@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -65,7 +66,8 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 		return loop.RequeueAfter(0), false
 	}
 
-	call.err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), call.Request(call.secrets))
+	request := call.Request(cluster.SecretValues(call.loadedSecret))
+	call.err = c.driver.DeleteVolume(c.withMigrated(ctx, call.Migrated()), request)
 	call.sent = deletions.WasSent(call.err)
 	return loop.Done(), true
 }

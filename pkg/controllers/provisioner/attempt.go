@@ -10,7 +10,6 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -45,7 +44,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))
 
-	p.secret, err = c.prepare(ctx, plan, facts.Snapshot, false) // false means that this is the first call.
+	err = c.prepare(ctx, p, plan, facts.Snapshot, false) // false means that this is the first call.
 	switch {
 	case errors.Is(err, errStopped):
 		return loop.Requeue()
@@ -70,20 +69,20 @@ func (c *Controller) plan(
 // errStopped means that a shutdown has canceled the attempt before the driver was called.
 var errStopped = errors.New("the process is stopping")
 
-// prepare reads the provisioner Secret and adds a finalizer to the data source, before the operation is
-// recorded and the driver is called. snapshot is the source snapshot if this attempt has read it, and
+// prepare puts the provisioner Secret into p and adds a finalizer to the data source, before the operation
+// is recorded and the driver is called. snapshot is the source snapshot if this attempt has read it, and
 // otherwise nil. volumeMayExist is true if an earlier call may have created the volume already.
 //
 // If a shutdown cancels a worker's API requests, prepare returns errStopped. The shutdown tasks in
 // stop.go call prepare too, but the shutdown doesn't cancel their requests.
 func (c *Controller) prepare(
-	ctx context.Context, plan *provisioning.Plan, snapshot *snapv1.VolumeSnapshot, volumeMayExist bool,
-) (*corev1.Secret, error) {
+	ctx context.Context, p *pass, plan *provisioning.Plan, snapshot *snapv1.VolumeSnapshot, volumeMayExist bool,
+) (err error) {
 	ctx, cancel := loop.UntilStop(ctx, 0)
 	defer cancel()
 
 	// The Secret comes first, so that a claim without one doesn't block the deletion of its source.
-	secret, err := c.readSecret(ctx, plan)
+	p.secret, p.reusesSecret, err = c.readSecret(ctx, plan, p.operation().NeedsLatestSecret())
 	if err != nil {
 		c.causes.AwaitSecret(plan, nil, err) // This may queue the claim when the Secret appears.
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
@@ -91,22 +90,28 @@ func (c *Controller) prepare(
 		err = provisioning.WithReason(provisioning.ReasonSource, err)
 	}
 	if err != nil && ctx.Err() != nil {
-		return nil, errStopped
+		return errStopped
 	}
-	return secret, err
+	return err
 }
 
-// readSecret returns the provisioner Secret for the plan's calls, or nil if the plan names none.
-func (c *Controller) readSecret(ctx context.Context, plan *provisioning.Plan) (*corev1.Secret, error) {
+// readSecret returns the provisioner Secret for the plan's calls, or nil if the plan names none. If
+// latest is set, it prefers the API server to the cache. reused means that it wasn't read for this call.
+func (c *Controller) readSecret(
+	ctx context.Context, plan *provisioning.Plan, latest bool,
+) (secret *corev1.Secret, reused bool, err error) {
 	ref := plan.Secrets.Provisioner
 	if ref == nil {
-		return nil, nil //nolint:nilnil // The class names no Secret.
+		return nil, false, nil
 	}
-	secret, err := cluster.GetSecret(ctx, c.client, ref.Namespace, ref.Name)
-	if err != nil {
-		return nil, fmt.Errorf("read provisioner secret %s in namespace %s: %w", ref.Name, ref.Namespace, err)
+	get := c.reader.Secrets.Get
+	if latest {
+		get = c.reader.Secrets.GetLatest
 	}
-	return secret, nil
+	if secret, reused, err = get(ctx, c.client, ref); err != nil {
+		return nil, false, fmt.Errorf("read provisioner secret %s in namespace %s: %w", ref.Name, ref.Namespace, err)
+	}
+	return secret, reused, nil
 }
 
 // planFailed ends an attempt for which no request can be built.

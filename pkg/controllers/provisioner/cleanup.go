@@ -78,7 +78,8 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 		return c.sharing.KeepUnneeded(ctx, leftover) // The volume may hold somebody else's data.
 	}
 
-	secret, err := c.readSecret(ctx, s.Plan)
+	// The retries have a time limit, so they can't wait for an outdated Secret to leave the cache.
+	secret, _, err := c.readSecret(ctx, s.Plan, s.DeletionHasFailed())
 	if err == nil {
 		_, err = c.deleteUnused(c.withMigrated(ctx, s.Plan.Translated), leftover, secret)
 	}
@@ -189,6 +190,7 @@ func (c *Controller) deleteUnused(
 			VolumeId: target.Handle,
 			Secrets:  cluster.SecretValues(secret),
 		})
+		c.reader.Secrets.ObserveCall(secret, err)
 		if err == nil {
 			logger.Info("Deleted a volume that gets no PersistentVolume")
 		}

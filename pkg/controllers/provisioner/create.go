@@ -51,6 +51,8 @@ func (c *Controller) callCreate(ctx context.Context, p *pass) provisioning.Input
 		return provisioning.Failed{Err: err}
 	}
 
+	call.ReusedSecret = p.reusesSecret
+	c.reader.Secrets.ObserveCall(p.secret, err)
 	c.observeCall(ctx, p, err)
 	if err != nil {
 		return failedCall(call, c.withSourcePlace(plan, call.Outcome, err))

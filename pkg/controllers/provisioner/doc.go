@@ -102,8 +102,9 @@
 //	7  Creating   Failed     createVolume (create.go)        endOrphan     none        Report, EndOperation
 //
 // The error counts only if its call began at least the settling time after the last call that may still
-// be running, and if it is neither Unauthenticated nor PermissionDenied (Calls.settledBy). Otherwise row 6
-// applies. An earlier call may have left a volume all the same, so the report is "failed".
+// be running, and if it is neither Unauthenticated nor PermissionDenied (Calls.settledBy). Its Secret must
+// also have been read for that call, and not taken from the cache (Calls.after). Otherwise row 6 applies.
+// An earlier call may have left a volume all the same, so the report is "failed".
 //
 // Ending C: neither happens within 24 hours of Progress.OrphanedSince, in place of row 3.
 //

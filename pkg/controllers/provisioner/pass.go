@@ -35,6 +35,8 @@ type pass struct {
 	handle string
 	// secret is the provisioner Secret for the next call, or nil if there is none.
 	secret *corev1.Secret
+	// reusesSecret means that secret came from the cache, rather than being read for this call.
+	reusesSecret bool
 	// next tells the workqueue when to retry the claim. The last call of step sets it.
 	next loop.Result
 	// awaitsPV means that the state is kept until the cache has the saved PersistentVolume, and

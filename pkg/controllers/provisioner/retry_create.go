@@ -156,7 +156,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 			return nil
 		}
 		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
-		p.secret, err = c.prepare(ctx, plan, nil, true) // true means that the volume may exist already.
+		err = c.prepare(ctx, p, plan, nil, true) // true means that the volume may exist already.
 	}
 
 	switch {

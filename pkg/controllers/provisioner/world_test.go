@@ -24,6 +24,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -91,6 +92,9 @@ type world struct {
 	verbosity int
 	// pvExisted stands for the history of PersistentVolumes. It is needed if records have versions.
 	pvExisted func(context.Context, history.Question) (bool, error)
+	// secretTTL and secretEntries configure the cache of Secrets of the instances that start from now on.
+	secretTTL     time.Duration
+	secretEntries int
 }
 
 // leaseNamespace is the namespace of the driver.
@@ -141,6 +145,7 @@ func (w *world) start() {
 		w.Fatal(err)
 	}
 	w.c.history = history.NewInquirer(w.pvExisted)
+	w.c.reader.Secrets = secretcache.New(w.secretTTL, w.secretEntries)
 	w.logger = ktesting.NewLogger(w, ktesting.NewConfig(ktesting.Verbosity(w.verbosity), ktesting.BufferLogs(true)))
 	if w.silent {
 		w.logger = klog.Logger{}

@@ -9,7 +9,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -46,7 +45,7 @@ func (w *Waker) AwaitSecret(plan *provisioning.Plan, usedSecret *corev1.Secret, 
 	w.secretPoller.await(plan.Claim.UID, causeKey{secret: *ref, digest: usedDigest}, func(ctx context.Context) bool {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
-		secret, err := cluster.GetSecret(ctx, w.cfg.Client, ref.Namespace, ref.Name)
+		secret, err := w.cfg.Reader.Secrets.Read(ctx, w.cfg.Client, ref)
 		if err != nil {
 			// On Forbidden, wake the claim. That ends the polls, and the claim's retry reports the
 			// error.

@@ -43,7 +43,7 @@ var contractFlags = map[string]string{
 	"kube-api-capacity-qps": "10", "kube-api-capacity-burst": "20",
 	"node-deployment": "false", "node-deployment-immediate-binding": "true", "node-deployment-base-delay": "20s", "node-deployment-max-delay": "1m0s",
 	"node-deployment-pv-label-filter": "false",
-	"leader-election": "false", "leader-election-namespace": "", "leader-election-lease-duration": "15s", "leader-election-renew-deadline": "10s",
+	"leader-election":                 "false", "leader-election-namespace": "", "leader-election-lease-duration": "15s", "leader-election-renew-deadline": "10s",
 	"leader-election-retry-period": "5s", "leader-election-labels": "",
 	"http-endpoint": "", "metrics-address": "", "metrics-path": "/metrics", "enable-pprof": "false",
 	"v": "0", "vmodule": "", "logging-format": "text", "log-flush-frequency": "5s", "log-text-split-stream": "false",

@@ -9,7 +9,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/cache"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/attributesclass"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -37,7 +36,7 @@ func (p *Pauses) attributesOrSecretChanged(ctx context.Context, state provisioni
 	if ref == nil {
 		return false
 	}
-	read := func() (metav1.Object, error) { return cluster.GetSecret(ctx, p.reader.Client, ref.Namespace, ref.Name) }
+	read := func() (metav1.Object, error) { return p.reader.Secrets.Read(ctx, p.reader.Client, ref) }
 	return p.versions.changed(claim, ref.Namespace+"/"+ref.Name, state.SecretVersion, read)
 }
 
