@@ -68,15 +68,17 @@ const (
 	AnnForeignUntil = "provisioner.storage.kubernetes.io/foreign-until"
 )
 
-// LabelNodeGroup on a PV is derived from the name of the only node that can reach it. With
-// --node-deployment-pv-label-filter, the nodes of other groups don't watch that PV.
+// LabelNodeGroup on a PV is the low byte of the CRC-32 (IEEE) of its node's name, as two hex digits.
+// With --node-deployment-pv-label-filter, nodes with another value don't see the PV. Removing the
+// label is always safe.
 const LabelNodeGroup = "provisioner.storage.kubernetes.io/node-group"
 
 // Labels of CSIStorageCapacity objects and, with --node-deployment-pv-label-filter, of PVs.
 const (
-	// LabelDriverName is the driver that an object is for.
+	// LabelDriverName on a CSIStorageCapacity object or, with --node-deployment-pv-label-filter, on a PV
+	// is its driver.
 	LabelDriverName = "csi.storage.k8s.io/drivername"
-	// LabelManagedBy is the instance that manages the object.
+	// LabelManagedBy on the same objects is the instance that manages or has created them.
 	LabelManagedBy = "csi.storage.k8s.io/managed-by"
 	// ManagedByBase is the value of LabelManagedBy or, with --node-deployment, its first part.
 	ManagedByBase = "external-provisioner"

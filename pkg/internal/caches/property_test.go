@@ -189,7 +189,7 @@ func realDeletions[T interface {
 		if now != none {
 			return
 		}
-		deletes := func(event watch.Event) bool {
+		deletes := func(event change) bool {
 			deleted := event.Object.(T)
 			return event.Type == watch.Deleted && keyOf(deleted) == keyOf(old) && deleted.GetUID() == old.GetUID()
 		}

@@ -9,6 +9,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/watch"
@@ -29,9 +30,35 @@ type served[T apiObject] struct {
 
 	mu       sync.Mutex
 	objects  map[string]T
-	history  []watch.Event // Event i has the version i+2.
-	watchers []*watch.RaceFreeFakeWatcher
+	history  []change // Change i has the version i+2.
+	watchers []selectingWatcher
 	reads    int
+}
+
+// change is an event, with the labels that its object had before.
+type change struct {
+	watch.Event
+	earlierLabels labels.Set
+}
+
+type selectingWatcher struct {
+	*watch.RaceFreeFakeWatcher
+	selector labels.Selector
+}
+
+// send reports an object that enters or leaves the selector as added or deleted, as an API server does.
+func (w selectingWatcher) send(c change) {
+	object := c.Object.DeepCopyObject().(apiObject)
+	matches := w.selector.Matches(labels.Set(object.GetLabels()))
+	switch hasCrossed := c.Type == watch.Modified && matches != w.selector.Matches(c.earlierLabels); {
+	case hasCrossed && matches:
+		w.Add(object)
+	case hasCrossed:
+		object.SetLabels(c.earlierLabels)
+		w.Delete(object)
+	case matches:
+		w.Action(c.Type, object)
+	}
 }
 
 func serve[T apiObject](client *fake.Clientset, resource string, empty T, emptyList runtime.Object, streams bool) *served[T] {
@@ -60,18 +87,19 @@ func serve[T apiObject](client *fake.Clientset, resource string, empty T, emptyL
 	client.PrependWatchReactor(resource, func(action clienttesting.Action) (bool, watch.Interface, error) {
 		s.paused.Lock()
 		defer s.paused.Unlock()
-		options, watcher := action.(clienttesting.WatchActionImpl).ListOptions, watch.NewRaceFreeFake()
+		request := action.(clienttesting.WatchActionImpl)
+		options, watcher := request.ListOptions, selectingWatcher{watch.NewRaceFreeFake(), request.WatchRestrictions.Labels}
 		switch {
 		case options.SendInitialEvents == nil:
 			from, _ := strconv.Atoi(options.ResourceVersion)
 			for _, event := range s.since(from) {
-				watcher.Action(event.Type, event.Object.DeepCopyObject())
+				watcher.send(event)
 			}
 		case !streams:
 			return true, nil, apierrors.NewBadRequest("no streaming lists")
 		default:
 			for _, object := range s.all() {
-				watcher.Add(object)
+				watcher.send(change{Type: watch.Added, Object: object})
 			}
 			end := empty.DeepCopyObject().(T)
 			end.SetResourceVersion(s.version())
@@ -92,7 +120,7 @@ func (s *served[T]) version() string {
 	return strconv.Itoa(len(s.history) + 1)
 }
 
-func (s *served[T]) since(version int) []watch.Event {
+func (s *served[T]) since(version int) []change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.history[version-1:])
@@ -136,19 +164,23 @@ func (s *served[T]) delete(key string) {
 	}
 }
 
-func (s *served[T]) write(change watch.EventType, object T) {
+func (s *served[T]) write(kind watch.EventType, object T) {
 	s.paused.Lock()
 	defer s.paused.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	object = object.DeepCopyObject().(T)
 	object.SetResourceVersion(strconv.Itoa(len(s.history) + 2))
-	if s.objects[keyOf(object)] = object; change == watch.Deleted {
+	event := change{Type: kind, Object: object}
+	if kind == watch.Modified {
+		event.earlierLabels = s.objects[keyOf(object)].GetLabels()
+	}
+	if s.objects[keyOf(object)] = object; kind == watch.Deleted {
 		delete(s.objects, keyOf(object))
 	}
-	s.history = append(s.history, watch.Event{Type: change, Object: object})
+	s.history = append(s.history, event)
 	for _, watcher := range s.watchers {
-		watcher.Action(change, object.DeepCopyObject())
+		watcher.send(event)
 	}
 }
 

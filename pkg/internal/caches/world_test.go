@@ -96,7 +96,12 @@ func (w *world) start(node string, filtered bool) view {
 	if filtered {
 		scope = nodecache.NewScope(provisioning.Instance{Settings: w.settings, Node: node, Topology: topologyOf(node)})
 	}
-	informers, cache, err := newInformers(cluster.InformersConfig{Client: w.client, Driver: ownDriver}, scope)
+	return w.startWith(node, cluster.InformersConfig{}, scope)
+}
+
+func (w *world) startWith(node string, cfg cluster.InformersConfig, scope *nodecache.Scope) view {
+	cfg.Client, cfg.Driver = w.client, ownDriver
+	informers, cache, err := newInformers(cfg, scope)
 	if err != nil {
 		w.t.Fatal(err)
 	}
