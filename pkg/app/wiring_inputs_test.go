@@ -30,6 +30,9 @@ var values = map[string]string{
 	"--kube-api-qps":   "31",
 	"--kube-api-burst": "32",
 
+	"--secret-cache-ttl":         "11m0s",
+	"--secret-cache-max-entries": "35",
+
 	"--volume-name-prefix":          "prefix",
 	"--volume-name-uuid-length":     "17",
 	"--volume-name-template":        "${pvc.name}",
@@ -104,6 +107,7 @@ var omissible = []string{
 	"--kube-api-burst",
 	"--kube-api-capacity-qps",
 	"--kube-api-capacity-burst",
+	"--secret-cache-ttl",
 	"--volume-name-template",
 	"--delete-timeout",
 	"--create-threads",

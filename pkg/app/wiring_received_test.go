@@ -116,6 +116,8 @@ func (i *inspector) readCaches() {
 	i.addAll("settings", reflect.ValueOf(settings))
 	i.addAll("reader", reflect.ValueOf(i.reader))
 	i.set("reader", "VACEnabled()", when(i.reader.VACEnabled != nil && i.reader.VACEnabled(), yes))
+	i.add("reader", "Secrets.ttl", i.at(i.reader, "Secrets.ttl"))
+	i.add("reader", "Secrets.maxSize", i.at(i.reader, "Secrets.entries.maxSize"))
 
 	i.set("informers", "awaited", namesIn(i.at(i.informers, "list")))
 	i.add("informers", "attachments are optional", i.at(i.informers, "attachments.optional"))

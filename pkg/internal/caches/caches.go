@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
@@ -113,6 +114,7 @@ func newCaches(
 		Snapshots:        clients.Snapshot,
 		Cache:            readerCache,
 		Settings:         settings,
+		Secrets:          secretcache.New(o.Connection.SecretCacheTTL, o.Connection.SecretCacheMaxEntries),
 		Translator:       translator,
 		VACEnabled:       func() bool { return gates.VolumeAttributesClass },
 		Node:             o.NodeName(),
