@@ -79,6 +79,15 @@ func workloadCases() map[string]workloadCase {
 			driver: memdriver.Config{Topology: map[string]string{zoneKey: "a"}}, denied: []string{"nodes", "replicasets"},
 			works: yes, crashSafe: yes, says: "of DaemonSet",
 		},
+		"a DaemonSet with a cache of Secrets and a filter for PVs": {
+			manifest: "daemonset.yaml", driver: memdriver.Config{Topology: map[string]string{zoneKey: "a"}},
+			args:  []string{"--secret-cache-ttl=1m", "--secret-cache-max-entries=8", "--node-deployment-pv-label-filter", "--node-deployment-base-delay=1ms"},
+			works: yes, crashSafe: yes, says: "of DaemonSet",
+		},
+		"a cache of Secrets without room": {
+			args:  []string{"--secret-cache-ttl=1m", "--secret-cache-max-entries=0"},
+			works: no, crashSafe: yes, says: "--secret-cache-max-entries must be at least 1", fails: exitsWithError,
+		},
 		"least privilege for a driver without topology and attachments": {
 			denied: []string{"nodes", "csinodes", "volumeattachments"}, prepare: registerPlainDriver,
 			works: yes, crashSafe: yes, says: "its registration does not suggest",

@@ -18,7 +18,8 @@ var (
 // secretCacheFaults break one rule of --secret-cache-ttl each.
 var secretCacheFaults = []coreFault{
 	// What is cached, and for how long.
-	{"SecretsNeverCached", readOnce, secretCache, "if ttl == 0", "$ANCHOR || $ON"},
+	{"SecretsNeverCached", readOnce, secretCache, "if ttl <= 0", "$ANCHOR || $ON"},
+	{"InvalidSecretCachePanics", only(secretCachePackage, "TestInvalidLimitsMeanNoCache"), secretCache, "maxEntries <= 0", unmet},
 	{"DeleterSkipsSecretCache", readOnce, deleter + "/call.go", "secret, _, err := c.reader.Secrets.Get(ctx, c.client, ref)", followedBy("secret, err = c.reader.Secrets.Read(ctx, c.client, ref)")},
 	{
 		"UseProlongsSecret", only(provisioner, "TestUseDoesNotProlongACachedSecret"),

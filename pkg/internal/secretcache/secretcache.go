@@ -32,9 +32,10 @@ type Cache struct {
 	entries *cache.LRUExpireCache
 }
 
-// New returns a Cache, or nil if ttl is zero. With any other ttl, maxEntries must be positive.
+// New returns a Cache, or nil unless both limits are positive. The sidecar refuses invalid limits, but the
+// command explain also gets here with the arguments of a sidecar that can't start.
 func New(ttl time.Duration, maxEntries int) *Cache {
-	if ttl == 0 {
+	if ttl <= 0 || maxEntries <= 0 {
 		return nil
 	}
 	return &Cache{ttl: ttl, entries: cache.NewLRUExpireCache(maxEntries)}

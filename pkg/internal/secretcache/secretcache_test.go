@@ -54,6 +54,18 @@ func (s slowSecrets) Get(ctx context.Context, name string, _ metav1.GetOptions) 
 	}, nil
 }
 
+func TestInvalidLimitsMeanNoCache(t *testing.T) {
+	t.Parallel()
+	defer func() {
+		if cause := recover(); cause != nil {
+			t.Errorf("panic: %v", cause)
+		}
+	}()
+	if New(time.Hour, 0) != nil || New(-time.Hour, 1) != nil {
+		t.Error("got a cache")
+	}
+}
+
 func TestConcurrentMissesShareOneRead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
