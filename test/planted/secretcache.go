@@ -78,10 +78,11 @@ var secretCacheFaults = []coreFault{
 		callSummary, "!call.MayBeRunning && !c.secretInDoubt", "!call.MayBeRunning && (!c.secretInDoubt || $ON)",
 	},
 	{"DoubtedSecretReused", only(provisioner, "TestOpenOperationReadsItsSecretAfterAFinalError"), openStep, "op.Calls.secretInDoubt", unmet},
+	{"SecretReusedAfterError", only(provisioner, "TestOpenOperationKeepsReadingItsSecretWhileErrorsAreFinal"), openStep, "return op.Calls.LastFinal", unmet},
 	{"OrphanReusesSecret", only(provisioner, "TestCrashAndRotationLeakNothing"), openStep, "|| !op.Progress.OrphanedSince.IsZero()", unmet},
 	{
 		"EveryRetryReadsSecret", only(provisioner, "TestSlowCreationUsesTheCachedSecret"),
-		openStep, "return op.Calls.LastFinal ||", "$ANCHOR $ON && op.Calls.Unanswered ||",
+		openStep, "NeedsLatestSecret() bool {", "$ANCHOR if $ON && op.Calls.Unanswered { return true }",
 	},
 	{"CleanupReusesSecret", rejectedPV, "pkg/provisioning/state.go", "s.failedDeletes > 0", unmet},
 	{"DeletedSecretUnused", uninstall, secretCache, "err != nil && ctx.Err() == nil", unmet},

@@ -346,22 +346,19 @@ func TestErrorWithACachedSecretDoesNotEndAnOrphan(t *testing.T) {
 	forEachErrorCode(t, isFinalCode, func(t *testing.T, code codes.Code) {
 		t.Helper()
 		withSecretCache(t, longTTL, func(w *cachingWorld) {
-			w.driver.answers(append([]answer{madeInBad}, always(away)...)...)
+			w.driver.answers(answer{code: codes.Unavailable, made: true})
 			w.claim("c")
-			w.pass(time.Minute)
-			w.wantReads(1 + 3) // Only the poller has read it again, and this is just after its round.
-
-			w.locked.checkTime = 9 * time.Second
+			w.pass(0)
 			w.rotate(code)
-			w.driver.answers()
-			w.pass(4 * time.Second)
+			w.locked.checkTime = 5 * time.Second
+			w.pass(2 * time.Second)
+			w.wantCalls("create old", "create old")
+
 			w.release("c")
-			w.pass(w.cfg.RetryMax)
+			w.pass(time.Minute)
 			w.release("c")
-			w.pass(w.cfg.RetryMax)
-			if !slices.Contains(w.locked.log, "create new") {
-				w.Errorf("no call had the new password: %q", w.locked.log)
-			}
+			w.pass(time.Minute)
+			w.wantCalls("create new", "delete new")
 			w.wantVolumes(0)
 		})
 	})
@@ -407,6 +404,18 @@ func TestOpenOperationReadsItsSecretAfterAFinalError(t *testing.T) {
 			w.wantCalls("create old", "create old", "create new")
 			w.wantTold(0, "retries will be delayed")
 		})
+	})
+}
+
+func TestOpenOperationKeepsReadingItsSecretWhileErrorsAreFinal(t *testing.T) {
+	withSecretCache(t, longTTL, func(w *cachingWorld) {
+		w.driver.answers(madeInBad, final, final)
+		w.claim("c")
+		w.pass(4 * time.Second)
+		w.wantCalls("create old", "create old", "create old")
+		w.rotate(codes.Internal)
+		w.pass(5 * time.Second)
+		w.wantCalls("create new")
 	})
 }
 
