@@ -61,7 +61,7 @@ func TestListAfterATakeoverKeepsOnlyWhatTheCacheLacks(t *testing.T) {
 	if want := []string{"changed 2", "new 2", "same 1"}; err != nil || !slices.Equal(got, want) {
 		t.Fatalf("the twins are %q, %v; want %q", got, err, want)
 	}
-	if kept := (*r.listedPVs.index.Load()).others.Candidates(sought); len(kept) != 2 {
+	if kept := r.listedPVs.result.Load().index.others.Candidates(sought); len(kept) != 2 {
 		t.Errorf("%d PersistentVolumes are kept beside the cache, want 2", len(kept))
 	}
 }

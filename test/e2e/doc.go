@@ -45,7 +45,7 @@
 //	Crashes and failed calls    stories, outage, habits (of real drivers), reports (of leaks), outdated (records)
 //	Deletion and its delay      guards, delay, clock, rebind
 //	Shared or reused storage    directories, twins, older, leftover, reusedstorage
-//	Capacity, node deployment   capacity, nodecaches, nodecleanup
+//	Capacity, node deployment   capacity, labelfilter, nodecaches, nodecleanup
 //	Start, stop and flags       start, stop, flags, optional, embed
 //	Leader election             leader, lease, standby, hosted
 //	Faults of the API server    controlplane, firstlist, proxies, stuckwatch, restore (of etcd)

@@ -54,7 +54,7 @@ var (
 	failedReads = only("pkg/internal/sweep", "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = slices.Concat(featureFaults, secretCacheFaults, wiringFaults)
+var coreFaults = slices.Concat(featureFaults, secretCacheFaults, labelFilterFaults, wiringFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.

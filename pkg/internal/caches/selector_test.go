@@ -42,8 +42,9 @@ func TestCacheListsAgainWhenAClassBeginsToRebind(t *testing.T) {
 	t.Parallel()
 	withBothLists(t, func(t *testing.T, w *world) {
 		var listsFail atomic.Bool
-		w.client.PrependReactor("list", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return listsFail.Load(), nil, errors.New("no list")
+		w.client.PrependReactor("list", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
+			asksForVersion := action.(clienttesting.ListActionImpl).ListOptions.FieldSelector != ""
+			return !asksForVersion && listsFail.Load(), nil, errors.New("no list")
 		})
 		w.client.PrependWatchReactor("persistentvolumes", func(action clienttesting.Action) (bool, watch.Interface, error) {
 			isList := action.(clienttesting.WatchActionImpl).ListOptions.SendInitialEvents != nil
@@ -109,8 +110,8 @@ func TestSharedListIsNotReusedWithoutTheSelector(t *testing.T) {
 		w.pvs.put(boundPV("data", "b", ofGroupB, inPhase(corev1.VolumeReleased)))
 		synctest.Wait()
 		w.client.PrependReactor("list", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
-			isOfCache := action.(clienttesting.ListActionImpl).ListOptions.FieldSelector != ""
-			return isOfCache, nil, errors.New("the cache can't check its version")
+			asksForVersion := action.(clienttesting.ListActionImpl).ListOptions.FieldSelector != ""
+			return asksForVersion, nil, errors.New("this keeps the cache from listing again")
 		})
 		w.beginToRebind()
 		synctest.Wait()
