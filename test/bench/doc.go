@@ -25,6 +25,7 @@
 //   - outage.go fails the storage system, apioutage.go the API server, and slowetcd.go delays etcd.
 //   - directories.go reuses directories, and rebind.go recreates claims.
 //   - large.go has the large clusters, and phases.go what happens to the program in them.
+//   - labelfilter.go starts the sidecar of one node, with and without the label filter.
 //
 // The other files are instruments:
 //

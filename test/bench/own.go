@@ -129,6 +129,7 @@ func (w *world) copyOwn(i int) []cluster.Stored {
 	if w.fleet { // Each instance has an identity of its own.
 		csi.VolumeAttributes[wellknown.AttributeIdentity] += strconv.Itoa(node)
 	}
+	moveLabels(pv, nodeName(node))
 	if w.directories {
 		csi.VolumeHandle = "nas.example.com#export#" + pv.Name + "##"
 		maps.Copy(csi.VolumeAttributes, map[string]string{"server": "nas.example.com", "share": "/export", "subdir": pv.Name})

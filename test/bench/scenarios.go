@@ -60,6 +60,8 @@ var scenarios = selection{
 		situation: "The claims are created again in a class that rebinds. kube-controller-manager has its default rate limit.",
 	},
 	{name: "attached", size: 10_000, play: playAttached, situation: "The sidecar starts with attached volumes."},
+	{name: "node-start", size: 5000, play: playNodeStart(), situation: "The sidecar of one node starts beside the volumes of other nodes."},
+	{name: "node-start-filter", size: 5000, play: playNodeStart("--node-deployment-pv-label-filter"), situation: "The same, with the label filter."},
 	{
 		name: "large", size: 50_000, large: &largeCluster{fill: fillCentral, phases: allPhases}, axis: "volumes, with a central sidecar",
 		situation: "Beside attached volumes, nodes and snapshots, the sidecar starts, connections are refused for 2 s, " +
