@@ -78,7 +78,7 @@ const (
 	// LabelDriverName on a CSIStorageCapacity object or, with --node-deployment-pv-label-filter, on a PV
 	// is its driver.
 	LabelDriverName = "csi.storage.k8s.io/drivername"
-	// LabelManagedBy on the same objects is the instance that manages or has created them.
+	// LabelManagedBy is the instance that manages such an object.
 	LabelManagedBy = "csi.storage.k8s.io/managed-by"
 	// ManagedByBase is the value of LabelManagedBy or, with --node-deployment, its first part.
 	ManagedByBase = "external-provisioner"
