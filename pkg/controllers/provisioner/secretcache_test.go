@@ -71,9 +71,8 @@ type cachingWorld struct {
 // longTTL outlasts each time limit of an operation, so that no test passes because an entry has expired.
 const longTTL = 100 * time.Hour
 
-func withSecretCache(t *testing.T, ttl time.Duration, test func(w *cachingWorld)) {
-	t.Helper()
-	inWorld(t, nil, func(_ *testing.T, plain *world) {
+func withSecretCache(ttl time.Duration, test func(w *cachingWorld)) func(*testing.T, *world) {
+	return func(_ *testing.T, plain *world) {
 		w := &cachingWorld{world: plain, locked: &lockedDriver{scripted: plain.driver, password: "old"}}
 		w.cfg.Driver = w.locked
 		w.secretTTL, w.secretEntries = ttl, 2
@@ -83,7 +82,7 @@ func withSecretCache(t *testing.T, ttl time.Duration, test func(w *cachingWorld)
 		w.countReads(nil)
 		w.restart()
 		test(w)
-	})
+	}
 }
 
 // countReads counts the reads of Secrets, and lets fail decide on all requests if it isn't nil.
@@ -158,15 +157,14 @@ func (w *cachingWorld) wantVolumes(want int) {
 	}
 }
 
-// forEachErrorCode runs the test for each code of gRPC that the filter accepts.
-func forEachErrorCode(t *testing.T, filter func(codes.Code) bool, test func(*testing.T, codes.Code)) {
-	t.Helper()
-	t.Parallel()
+// errorCodes returns the error codes of gRPC that the filter accepts.
+func errorCodes(filter func(codes.Code) bool) (accepted []codes.Code) {
 	for code := codes.Canceled; code <= codes.Unauthenticated; code++ {
 		if filter(code) {
-			t.Run(code.String(), func(t *testing.T) { test(t, code) })
+			accepted = append(accepted, code)
 		}
 	}
+	return accepted
 }
 
 func anyCode(codes.Code) bool { return true }
@@ -175,16 +173,12 @@ func isFinalCode(code codes.Code) bool {
 	return outcome.OfCreate(status.Error(code, ""), false) == outcome.Failed
 }
 
-func isAboutCredentials(code codes.Code) bool {
-	return code == codes.Unauthenticated || code == codes.PermissionDenied
-}
-
 func TestSecretIsReadOnceForManyVolumes(t *testing.T) {
 	t.Parallel()
 	const volumes = 50
 	for ttl, reads := range map[time.Duration]int{0: 2 * volumes, time.Hour: 1} {
 		t.Run(ttl.String(), func(t *testing.T) {
-			withSecretCache(t, ttl, func(w *cachingWorld) {
+			inWorld(t, nil, withSecretCache(ttl, func(w *cachingWorld) {
 				var names []string
 				for i := range volumes {
 					names = append(names, fmt.Sprint("c", i))
@@ -198,13 +192,13 @@ func TestSecretIsReadOnceForManyVolumes(t *testing.T) {
 				w.wantCalls(slices.Repeat([]string{"delete old"}, volumes)...)
 				w.wantVolumes(0)
 				w.wantReads(reads)
-			})
+			}))
 		})
 	}
 }
 
 func TestUseDoesNotProlongACachedSecret(t *testing.T) {
-	withSecretCache(t, time.Minute, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(time.Minute, func(w *cachingWorld) {
 		w.provision("first")
 		w.pass(50 * time.Second)
 		w.putSecret("new")
@@ -213,11 +207,11 @@ func TestUseDoesNotProlongACachedSecret(t *testing.T) {
 		w.rotate(codes.Internal)
 		w.provision("third")
 		w.wantCalls("create old", "create old", "create new")
-	})
+	}))
 }
 
 func TestLeastRecentlyUsedSecretIsDropped(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.put(fixture.Class("fast").UID("class-1").Provisioner(driverName).
 			Parameter("csi.storage.k8s.io/provisioner-secret-name", "s").
 			Parameter("csi.storage.k8s.io/provisioner-secret-namespace", "${pvc.namespace}").Obj())
@@ -231,11 +225,11 @@ func TestLeastRecentlyUsedSecretIsDropped(t *testing.T) {
 			w.pass(time.Second)
 		}
 		w.wantCalls("create a0", "create b1", "create a0", "create c3", "create a0", "create b5")
-	})
+	}))
 }
 
 func TestMissingSecretIsNotCached(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.remove(fixture.Secret("default", "s", nil))
 		w.claim("c")
 		w.pass(time.Second / 2)
@@ -243,36 +237,35 @@ func TestMissingSecretIsNotCached(t *testing.T) {
 		w.putSecret("old")
 		w.pass(time.Second)
 		w.wantCalls("create old")
-	})
+	}))
 }
 
 // The first poll of the Secret comes only after these retries.
 func TestRefusedSecretIsReadAgainForTheNextRetry(t *testing.T) {
-	forEachErrorCode(t, isAboutCredentials, func(t *testing.T, code codes.Code) {
-		t.Helper()
-		t.Parallel()
-		t.Run("CreateVolume", func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+	t.Parallel()
+	for _, code := range []codes.Code{codes.Unauthenticated, codes.PermissionDenied} {
+		t.Run(code.String()+" from CreateVolume", func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.provision("first")
 				w.rotate(code)
 				w.claim("c")
 				w.pass(time.Second)
 				w.wantCalls("create old", "create old", "create new")
 				w.wantVolumes(2)
-			})
+			}))
 		})
-		t.Run("DeleteVolume", func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+		t.Run(code.String()+" from DeleteVolume", func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.provision("c")
 				w.rotate(code)
 				w.release("c")
 				w.pass(time.Minute)
 				w.wantCalls("create old", "delete old", "delete new")
 				w.wantVolumes(0)
-			})
+			}))
 		})
-		t.Run("cleanup", func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+		t.Run(code.String()+" from cleanup", func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.driver.answers(answer{after: time.Second / 2, edit: func(v *csi.Volume) { v.CapacityBytes = 1 }})
 				w.claim("c")
 				w.pass(0)
@@ -281,13 +274,13 @@ func TestRefusedSecretIsReadAgainForTheNextRetry(t *testing.T) {
 				w.wantCalls(append([]string{"create old"}, slices.Repeat([]string{"delete old"}, cleanupTries)...)...)
 				w.pass(time.Second)
 				w.wantCalls("create new")
-			})
+			}))
 		})
-	})
+	}
 }
 
 func TestLateRefusalKeepsANewerSecret(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.provision("first")
 		w.rotate(codes.Unauthenticated)
 		w.locked.checkTime = 5 * time.Second
@@ -298,12 +291,12 @@ func TestLateRefusalKeepsANewerSecret(t *testing.T) {
 		w.pass(10 * time.Second)
 		w.wantCalls("create old", "create old", "create old", "create new", "create new")
 		w.wantReads(2)
-	})
+	}))
 }
 
 // Another code doesn't drop the entry. The PersistentVolume stays meanwhile, so nothing is lost.
 func TestDeletionOutlastsAnOutdatedSecret(t *testing.T) {
-	withSecretCache(t, 10*time.Minute, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(10*time.Minute, func(w *cachingWorld) {
 		w.provision("c")
 		w.rotate(codes.Internal)
 		w.release("c")
@@ -314,58 +307,62 @@ func TestDeletionOutlastsAnOutdatedSecret(t *testing.T) {
 		}
 		w.pass(w.cfg.RetryMax)
 		w.wantVolumes(0)
-	})
+	}))
 }
 
 // After the crash, the backend is away for longer than the settling time, and the password is then rotated.
 func TestCrashAndRotationLeakNothing(t *testing.T) {
-	forEachErrorCode(t, anyCode, func(t *testing.T, code codes.Code) {
-		t.Helper()
-		withSecretCache(t, longTTL, func(w *cachingWorld) {
-			w.driver.answers(madeInBad)
-			claim := w.claim("c")
-			w.pass(100 * time.Millisecond)
-			w.die()
-			w.remove(claim)
-			w.driver.answers(always(away)...)
-			w.start()
-			w.pass(time.Minute)
+	t.Parallel()
+	for _, code := range errorCodes(anyCode) {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
+				w.driver.answers(madeInBad)
+				claim := w.claim("c")
+				w.pass(100 * time.Millisecond)
+				w.die()
+				w.remove(claim)
+				w.driver.answers(always(away)...)
+				w.start()
+				w.pass(time.Minute)
 
-			w.rotate(code)
-			w.driver.answers()
-			w.pass(w.cfg.RetryMax)
-			w.release("c")
-			w.pass(w.cfg.RetryMax)
-			w.wantVolumes(0)
+				w.rotate(code)
+				w.driver.answers()
+				w.pass(w.cfg.RetryMax)
+				w.release("c")
+				w.pass(w.cfg.RetryMax)
+				w.wantVolumes(0)
+			}))
 		})
-	})
+	}
 }
 
 // The call with the cached Secret is sent for a living claim, and its answer arrives for an orphaned operation.
 func TestErrorWithACachedSecretDoesNotEndAnOrphan(t *testing.T) {
-	forEachErrorCode(t, isFinalCode, func(t *testing.T, code codes.Code) {
-		t.Helper()
-		withSecretCache(t, longTTL, func(w *cachingWorld) {
-			w.driver.answers(answer{code: codes.Unavailable, made: true})
-			w.claim("c")
-			w.pass(0)
-			w.rotate(code)
-			w.locked.checkTime = 5 * time.Second
-			w.pass(2 * time.Second)
-			w.wantCalls("create old", "create old")
+	t.Parallel()
+	for _, code := range errorCodes(isFinalCode) {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
+				w.driver.answers(answer{code: codes.Unavailable, made: true})
+				w.claim("c")
+				w.pass(0)
+				w.rotate(code)
+				w.locked.checkTime = 5 * time.Second
+				w.pass(2 * time.Second)
+				w.wantCalls("create old", "create old")
 
-			w.release("c")
-			w.pass(time.Minute)
-			w.release("c")
-			w.pass(time.Minute)
-			w.wantCalls("create new", "delete new")
-			w.wantVolumes(0)
+				w.release("c")
+				w.pass(time.Minute)
+				w.release("c")
+				w.pass(time.Minute)
+				w.wantCalls("create new", "delete new")
+				w.wantVolumes(0)
+			}))
 		})
-	})
+	}
 }
 
 func TestErrorWithACurrentSecretEndsAnOrphan(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.driver.answers(append([]answer{noAnswer}, always(final)...)...)
 		w.claim("c")
 		w.pass(0)
@@ -375,12 +372,12 @@ func TestErrorWithACurrentSecretEndsAnOrphan(t *testing.T) {
 		if got := counted(w.T, w.c.metrics.reported.WithLabelValues(string(provisioning.ReportFailed))); got != 1 {
 			w.Errorf("%v reports, want 1", got)
 		}
-	})
+	}))
 }
 
 // The driver has accepted the cached Secret, so another call would only create the volume again.
 func TestErasedVolumeEndsAnOrphanWithACachedSecret(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.driver.answers(away, answer{after: 5 * time.Second, edit: func(v *csi.Volume) { v.CapacityBytes = 1 }})
 		w.claim("c")
 		w.pass(2 * time.Second)
@@ -388,27 +385,29 @@ func TestErasedVolumeEndsAnOrphanWithACachedSecret(t *testing.T) {
 		w.pass(time.Hour)
 		w.wantCalls("create old", "create old", "delete old")
 		w.wantVolumes(0)
-	})
+	}))
 }
 
 // InvalidArgument would otherwise pause the claim, and any final error would allow another request.
 func TestOpenOperationReadsItsSecretAfterAFinalError(t *testing.T) {
-	forEachErrorCode(t, isFinalCode, func(t *testing.T, code codes.Code) {
-		t.Helper()
-		withSecretCache(t, longTTL, func(w *cachingWorld) {
-			w.driver.answers(madeInBad)
-			w.claim("c")
-			w.pass(0)
-			w.rotate(code)
-			w.pass(5 * time.Second)
-			w.wantCalls("create old", "create old", "create new")
-			w.wantTold(0, "retries will be delayed")
+	t.Parallel()
+	for _, code := range errorCodes(isFinalCode) {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
+				w.driver.answers(madeInBad)
+				w.claim("c")
+				w.pass(0)
+				w.rotate(code)
+				w.pass(5 * time.Second)
+				w.wantCalls("create old", "create old", "create new")
+				w.wantTold(0, "retries will be delayed")
+			}))
 		})
-	})
+	}
 }
 
 func TestOpenOperationKeepsReadingItsSecretWhileErrorsAreFinal(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.driver.answers(madeInBad, final, final)
 		w.claim("c")
 		w.pass(4 * time.Second)
@@ -416,17 +415,17 @@ func TestOpenOperationKeepsReadingItsSecretWhileErrorsAreFinal(t *testing.T) {
 		w.rotate(codes.Internal)
 		w.pass(5 * time.Second)
 		w.wantCalls("create new")
-	})
+	}))
 }
 
 func TestSlowCreationUsesTheCachedSecret(t *testing.T) {
-	withSecretCache(t, longTTL, func(w *cachingWorld) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.driver.answers(madeInBad, aborted, away)
 		w.claim("c")
 		w.pass(10 * time.Second)
 		w.wantCalls(slices.Repeat([]string{"create old"}, 4)...)
 		w.wantReads(1)
-	})
+	}))
 }
 
 func TestUninstallThatDeletesTheSecretFirstLeaksNothing(t *testing.T) {
@@ -437,7 +436,7 @@ func TestUninstallThatDeletesTheSecretFirstLeaksNothing(t *testing.T) {
 		"with final errors afterward": append([]answer{madeInBad}, slices.Repeat([]answer{final}, 7)...),
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.provision("bound")
 				w.driver.answers(script...)
 				w.claim("c")
@@ -451,7 +450,7 @@ func TestUninstallThatDeletesTheSecretFirstLeaksNothing(t *testing.T) {
 				w.release("c")
 				w.pass(w.cfg.RetryMax)
 				w.wantVolumes(0)
-			})
+			}))
 		})
 	}
 }
@@ -467,7 +466,7 @@ func TestCleanupOfARejectedPVOutlastsARotation(t *testing.T) {
 		"a rotation":  {func(w *cachingWorld) { w.rotate(codes.Internal) }, []string{"create old", "delete old", "delete new"}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.countReads(refuseWrites("persistentvolumes"))
 				w.claim("c")
 				w.pass(time.Second)
@@ -477,7 +476,7 @@ func TestCleanupOfARejectedPVOutlastsARotation(t *testing.T) {
 				w.wantCalls(tc.calls...)
 				w.wantVolumes(0)
 				w.wantReads(tc.reads)
-			})
+			}))
 		})
 	}
 }
@@ -492,13 +491,13 @@ func TestEachReadReplacesTheCachedSecret(t *testing.T) {
 		"a paused claim": {codes.InvalidArgument, 2 * time.Second},
 	} {
 		t.Run(reader, func(t *testing.T) {
-			withSecretCache(t, longTTL, func(w *cachingWorld) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 				w.provision("first")
 				w.rotate(tc.code)
 				w.claim("c")
 				w.pass(tc.wait)
 				w.wantVolumes(2)
-			})
+			}))
 		})
 	}
 }
@@ -512,7 +511,7 @@ func TestFailedReadKeepsTheCachedSecretUntilItExpires(t *testing.T) {
 		"unreachable": errors.New("connection refused"),
 	} {
 		t.Run(name, func(t *testing.T) {
-			withSecretCache(t, 2*time.Minute, func(w *cachingWorld) {
+			inWorld(t, nil, withSecretCache(2*time.Minute, func(w *cachingWorld) {
 				w.failAlways(answer{code: codes.InvalidArgument}, "paused")
 				w.claim("paused")
 				w.pass(0)
@@ -531,7 +530,7 @@ func TestFailedReadKeepsTheCachedSecretUntilItExpires(t *testing.T) {
 				w.claim("late")
 				w.pass(time.Second)
 				w.wantVolumes(1)
-			})
+			}))
 		})
 	}
 }
