@@ -140,10 +140,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 	}
-	if scope := nodecache.Of(cfg.Client); scope != nil { // The sidecar serves a single node.
-		if err := i.limitTo(scope, trim); err != nil {
-			return nil, err
-		}
+	if err := i.limitTo(nodecache.Of(cfg.Client), trim); err != nil {
+		return nil, err
 	}
 	i.prepareForManyVolumes(cfg.Client)
 	i.registerCaches()

@@ -11,7 +11,11 @@ import (
 
 // limitTo makes the caches of PVs and PVCs store only what one node needs. With --node-deployment,
 // each node runs a sidecar, whose memory should not grow with the volumes of the other nodes.
+// scope is nil if the sidecar serves all nodes.
 func (i *Informers) limitTo(scope *nodecache.Scope, trim *trimmer) error {
+	if scope == nil {
+		return nil
+	}
 	scope.Attach(nodecache.Caches{
 		Class:          i.Class,
 		Claim:          i.Claim,

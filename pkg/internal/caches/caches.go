@@ -75,15 +75,12 @@ func newCaches(
 	}
 	var scope *nodecache.Scope
 	if forOneNode {
-		scope = nodecache.NewScope(provisioning.Instance{
+		scope = newScope(klog.FromContext(ctx), o, provisioning.Instance{
 			Settings:   settings,
 			Translator: translator,
 			Node:       o.NodeName(),
 			Topology:   identity.Node.GetAccessibleTopology(),
 		})
-		if o.Node.PVLabelFilter {
-			scope.SelectPVs(klog.FromContext(ctx), o.Node.Cleanup)
-		}
 	}
 
 	informers, readerCache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
@@ -126,6 +123,14 @@ func newCaches(
 		reader.Topologies = index
 	}
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
+}
+
+func newScope(logger klog.Logger, o *options.Options, instance provisioning.Instance) *nodecache.Scope {
+	scope := nodecache.NewScope(instance)
+	if o.Node.PVLabelFilter {
+		scope.SelectPVs(logger, o.Node.Cleanup)
+	}
+	return scope
 }
 
 // newInformers returns the informers, and the same informers as the cache of a lookup.Reader. If
