@@ -82,17 +82,22 @@ type Informers struct {
 	recency recency
 }
 
+func (cfg InformersConfig) trimmer() *trimmer {
+	trim := newTrimmer(cfg.Driver, cfg.InTree)
+	trim.lastApplied = cfg.LastApplied
+	if cfg.Handle != nil {
+		trim.handle = cfg.Handle
+	}
+	return trim
+}
+
 // NewInformers returns the caches. Call Run to start them.
 func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if cfg.Client == nil || cfg.Driver == "" {
 		return nil, errors.New("informers need a Client and a Driver")
 	}
 	cfg.Resync = cmp.Or(cfg.Resync, 15*time.Minute)
-	trim := newTrimmer(cfg.Driver, cfg.InTree)
-	trim.lastApplied = cfg.LastApplied
-	if cfg.Handle != nil {
-		trim.handle = cfg.Handle
-	}
+	trim := cfg.trimmer()
 	byHandle := pvsByHandle(trim.handle)
 
 	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
