@@ -116,6 +116,10 @@ func TestStalledFirstListFallsBackToStreaming(t *testing.T) {
 // which include streaming lists, show later changes.
 type frozenWatchCache struct {
 	lists map[string]metav1.ListInterface // by path
+	// resumed is closed once the sidecar checks that its caches are recent, as it does for a deletion
+	// that a busy machine has delayed. That check would otherwise keep the deletion waiting forever.
+	resumed chan struct{}
+	resume  sync.Once
 }
 
 func freezeWatchCache(s *environment) *frozenWatchCache {
@@ -128,7 +132,7 @@ func freezeWatchCache(s *environment) *frozenWatchCache {
 
 	// The test has no PVCs and no attachments yet.
 	empty := &metav1.List{ListMeta: pvs.ListMeta}
-	return &frozenWatchCache{lists: map[string]metav1.ListInterface{
+	return &frozenWatchCache{resumed: make(chan struct{}), lists: map[string]metav1.ListInterface{
 		allPVsPath:         pvs,
 		allPVCsPath:        empty,
 		allAttachmentsPath: empty,
@@ -140,8 +144,15 @@ func (f *frozenWatchCache) answer(w http.ResponseWriter, r *http.Request) (answe
 	switch query := r.URL.Query(); {
 	case !isFrozen, query.Has("sendInitialEvents"):
 		return false
+	case query.Get("timeoutSeconds") == "1":
+		f.resume.Do(func() { close(f.resumed) })
+		return false
 	case query.Has("watch"):
-		<-r.Context().Done()
+		select {
+		case <-r.Context().Done():
+		case <-f.resumed:
+			return false
+		}
 	case query.Get("resourceVersion") == "0":
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(old) // The sidecar lists again after an error.
