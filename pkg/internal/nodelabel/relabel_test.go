@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,15 +40,14 @@ func TestRoundsCorrectTheGroups(t *testing.T) {
 			pvOf("unlabeled", "a", on("a")),
 		)
 
-		patches := 0
+		var patches atomic.Int32
 		client.PrependReactor("patch", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
 			if patch := string(action.(clienttesting.PatchAction).GetPatch()); !strings.Contains(patch, `"resourceVersion":"7"`) {
 				t.Errorf("the patch %s would also change a PV that is newer than the list", patch)
 			}
-			patches++
-			return patches == 1, nil, errors.New("refused")
+			return patches.Add(1) == 1, nil, errors.New("refused")
 		})
-		check := func(when string, wantPatches int, want map[string]string) {
+		check := func(when string, wantPatches int32, want map[string]string) {
 			t.Helper()
 			list, err := client.CoreV1().PersistentVolumes().List(t.Context(), metav1.ListOptions{LabelSelector: wellknown.LabelNodeGroup})
 			if err != nil {
@@ -57,8 +57,8 @@ func TestRoundsCorrectTheGroups(t *testing.T) {
 			for _, pv := range list.Items {
 				got[pv.Name] = pv.Labels[wellknown.LabelNodeGroup]
 			}
-			if !maps.Equal(got, want) || patches != wantPatches {
-				t.Errorf("%s: the groups are %v after %d patches, want %v after %d", when, got, patches, want, wantPatches)
+			if !maps.Equal(got, want) || patches.Load() != wantPatches {
+				t.Errorf("%s: the groups are %v after %d patches, want %v after %d", when, got, patches.Load(), want, wantPatches)
 			}
 		}
 
