@@ -15,11 +15,16 @@ func withStop(workCtx, stopCtx context.Context) context.Context {
 	return context.WithValue(workCtx, stopKey{}, stopCtx)
 }
 
-// UntilStop returns a context for work that a graceful shutdown shouldn't wait for. The context is
-// derived from ctx. It also ends when the loop has been stopped for the duration grace, and then
-// has the cause of the stop context. That works only if ctx is the context of Process, or is
-// derived from it. Call the returned function to release the context's resources.
-func UntilStop(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
+// UntilStop returns a context for work that a graceful shutdown shouldn't wait for, such as a read.
+// The context is derived from ctx. It also ends as soon as the loop is stopped, and then has the
+// cause of the stop context. That works only if ctx is the context of Process, or is derived from
+// it. Call the returned function to release the context's resources.
+func UntilStop(ctx context.Context) (context.Context, context.CancelFunc) {
+	return UntilAfterStop(ctx, 0)
+}
+
+// UntilAfterStop is like UntilStop, but the context outlasts the stop by the duration grace.
+func UntilAfterStop(ctx context.Context, grace time.Duration) (context.Context, context.CancelFunc) {
 	untilCtx, cancel := context.WithCancelCause(ctx)
 	cancelNow := func() { cancel(context.Canceled) }
 	stopCtx, ok := ctx.Value(stopKey{}).(context.Context)

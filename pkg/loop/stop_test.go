@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The stop ends the context of UntilStop after grace, but not the context of Process.
+// The stop ends the context of UntilAfterStop after grace, but not the context of Process.
 func TestUntilStop(t *testing.T) {
 	t.Parallel()
 	cause := errors.New("the lease is lost")
@@ -21,7 +21,7 @@ func TestUntilStop(t *testing.T) {
 				var took time.Duration
 				var cut, work error
 				process := func(ctx context.Context, _ string) Result {
-					until, cancel := UntilStop(context.WithoutCancel(ctx), grace)
+					until, cancel := UntilAfterStop(context.WithoutCancel(ctx), grace)
 					defer cancel()
 					close(begun)
 					time.Sleep(time.Minute)
@@ -54,8 +54,8 @@ func TestUntilStop(t *testing.T) {
 func TestUntilStopWithoutStop(t *testing.T) {
 	t.Parallel()
 	parent, end := context.WithCancel(t.Context())
-	child, cancel := UntilStop(parent, 0)
-	other, cancelOther := UntilStop(parent, time.Hour)
+	child, cancel := UntilStop(parent)
+	other, cancelOther := UntilAfterStop(parent, time.Hour)
 	defer cancelOther()
 	if child.Err() != nil {
 		t.Errorf("ended from the start: %v", child.Err())

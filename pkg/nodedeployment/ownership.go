@@ -176,7 +176,7 @@ func (o *Ownership) remainingWait(
 
 	// The node of the claim's data source goes first, which can change this node's wait and rank.
 	if hasSource(claim) {
-		readCtx, cancel := loop.UntilStop(ctx, 0)
+		readCtx, cancel := loop.UntilStop(ctx)
 		defer cancel()
 		var wait time.Duration
 		if wait, order = o.sourceTurn(readCtx, claim, order); wait > 0 {
@@ -219,7 +219,7 @@ func (o *Ownership) contend(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) loop.Result {
 	logger := klog.FromContext(ctx)
-	driverCtx, cancel := loop.UntilStop(ctx, 0)
+	driverCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	shortage := o.checkCapacity(driverCtx, claim, class)
 	if driverCtx.Err() != nil {

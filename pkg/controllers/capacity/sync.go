@@ -30,9 +30,9 @@ func (c *Controller) process(ctx context.Context, key Key) loop.Result {
 	}
 
 	// A shutdown cancels calls to the driver at once, but gives writes time to finish.
-	driverCtx, cancel := loop.UntilStop(ctx, 0)
+	driverCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
-	writeCtx, cancel := loop.UntilStop(ctx, writeGrace)
+	writeCtx, cancel := loop.UntilAfterStop(ctx, writeGrace)
 	defer cancel()
 	if err := c.sync(driverCtx, writeCtx, key); err != nil {
 		if driverCtx.Err() == nil {

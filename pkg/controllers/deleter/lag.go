@@ -89,7 +89,7 @@ func (c *Controller) awaitRecent(ctx context.Context, pv *corev1.PersistentVolum
 	if !c.recentAsOf(pv).Before(since) {
 		return nil
 	}
-	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	if err := c.informers.AwaitRecent(ctx, since); err != nil {
 		return fmt.Errorf("the deletion waits until the sidecar has checked that its caches are recent, "+

@@ -45,7 +45,7 @@ var cacheLags = judgement{
 // error is errOtherVersion. The returned PV is the newest known version. It lacks the mark if a
 // webhook has removed the mark, or if a harmless refusal has prevented it.
 func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*corev1.PersistentVolume, error) {
-	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
 	marked, err := pvpatch.Apply(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))

@@ -29,7 +29,7 @@ var errOtherVersion = errors.New("it has changed since it was checked")
 
 // removePVAfterVolume removes the PersistentVolume of a deleted volume. start is when the attempt began.
 func (c *Controller) removePVAfterVolume(ctx context.Context, pv *corev1.PersistentVolume, start time.Time) loop.Result {
-	removeCtx, cancel := loop.UntilStop(ctx, removalGrace)
+	removeCtx, cancel := loop.UntilAfterStop(ctx, removalGrace)
 	defer cancel()
 	if err := c.removePV(removeCtx, pv, anyVersion); err != nil {
 		return c.handlePVError(ctx, pv, err)

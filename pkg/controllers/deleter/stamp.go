@@ -52,7 +52,7 @@ func (c *Controller) stampDeletion(ctx context.Context, judged *corev1.Persisten
 	if c.pvAccess.Denied("patch") {
 		return nil
 	}
-	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
 	// The cache may not show the stamp that is about to be replaced yet.

@@ -126,7 +126,7 @@ func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume
 func (c *Controller) prepare(
 	ctx context.Context, pv *corev1.PersistentVolume, cached judgement,
 ) (prepared *preparedAttempt, err error) {
-	ctx, cancel := loop.UntilStop(ctx, 0 /* grace */)
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
 	prepared = &preparedAttempt{pv: pv, cached: cached, began: time.Now()}

@@ -65,7 +65,7 @@ func (c *Controller) handOverToTwin(ctx context.Context, pv *corev1.PersistentVo
 // PV that was judged, because the PV may have been given to a PVC since. A PV that is already
 // Terminating loses its finalizer in any version.
 func (c *Controller) removeWithoutVolume(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) loop.Result {
-	ctx, cancel := loop.UntilStop(ctx, removalGrace)
+	ctx, cancel := loop.UntilAfterStop(ctx, removalGrace)
 	defer cancel()
 
 	c.deletions.Idle(pv.UID) // This tells the provisioner that no DeleteVolume call is coming.

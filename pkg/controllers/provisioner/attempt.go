@@ -24,7 +24,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
 
-	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
+	readCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	facts, plan, err := c.plan(readCtx, claim, class)
 	if readCtx.Err() != nil {
@@ -78,7 +78,7 @@ var errStopped = errors.New("the process is stopping")
 func (c *Controller) prepare(
 	ctx context.Context, p *pass, plan *provisioning.Plan, snapshot *snapv1.VolumeSnapshot, volumeMayExist bool,
 ) (err error) {
-	ctx, cancel := loop.UntilStop(ctx, 0)
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
 	// The Secret comes first, so that a claim without one doesn't block the deletion of its source.

@@ -50,7 +50,7 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	op := p.operation()
 	// The check compares two cached versions, because the plan's claim may be newer than the cache.
 	claimBeforeWait := p.cachedClaim
-	waitCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown ends the wait without a grace period.
+	waitCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	c.recordWaits.Store(p.uid, cancel) // So does a PersistentVolume that another process has saved.
 	defer c.recordWaits.Delete(p.uid)
@@ -135,7 +135,7 @@ func (c *Controller) stopRecordWait(claim types.UID, pv *corev1.PersistentVolume
 
 // recordChanges updates the record of an operation before its call is repeated.
 func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operation) provisioning.Input {
-	waitCtx, cancel := loop.UntilStop(ctx, 0)
+	waitCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
 	switch state := c.operations.Rewrite(waitCtx, recordOf(op)).State; state {

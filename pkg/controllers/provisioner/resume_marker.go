@@ -110,7 +110,7 @@ func (c *Controller) recordMarked(ctx context.Context, p *pass, marker formerMar
 		return loop.Done(), true
 	}
 
-	waitCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown ends the wait without a grace period.
+	waitCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	switch status := c.operations.Record(waitCtx, operations.Of(plan), func(error) {}); status.State {
 	case operations.Recorded, operations.Unprotected:

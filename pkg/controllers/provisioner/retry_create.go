@@ -79,7 +79,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 	ctx, span := c.claimSpan(ctx, spanProvision, p)
 	defer span.End()
 	if input.Standing == provisioning.Living && class != nil {
-		readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
+		readCtx, cancel := loop.UntilStop(ctx)
 		defer cancel()
 		input = c.replan(readCtx, recordedPlan, claim, class)
 		if readCtx.Err() != nil {

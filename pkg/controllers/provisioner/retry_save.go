@@ -74,7 +74,7 @@ func (c *Controller) replanIfClassChanged(ctx context.Context, p *pass, state pr
 		return nil
 	}
 
-	ctx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
+	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	claim, err := c.liveClaim(ctx, p)
 	if err != nil || provisioning.StandingOf(state.Plan, claim, class, c.node) != provisioning.Living {

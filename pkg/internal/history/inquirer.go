@@ -72,7 +72,7 @@ func (i *Inquirer) Ask(ctx context.Context, q Question, answered func(), delayed
 	case !isAsked:
 		i.answers[q] = Pending
 		go func() {
-			ctx, cancel := loop.UntilStop(ctx, 0)
+			ctx, cancel := loop.UntilStop(ctx)
 			defer cancel()
 			answer := i.inquire(ctx, q, delayed)
 			if ctx.Err() != nil {

@@ -96,7 +96,7 @@ func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class 
 
 // offerLive continues Offer with current objects from the API server.
 func (r *Rebinder) offerLive(ctx context.Context, cachedFacts rebind.Facts) (next loop.Result, provision bool) {
-	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels it without a grace period.
+	readCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	claim, decision, err := r.decideRebind(readCtx, cachedFacts.Claim, cachedFacts.Class)
 	switch {

@@ -21,7 +21,7 @@ func (c *Checker) ConfirmCopy(ctx context.Context, plan *provisioning.Plan) prov
 		return nil
 	}
 
-	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
+	readCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	liveClaim, err := c.reader.ClaimBeforeCopy(readCtx, plan.Claim)
 	if err != nil {

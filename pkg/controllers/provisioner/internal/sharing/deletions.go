@@ -35,7 +35,7 @@ func (c *Checker) MayCreate(ctx context.Context, claim *corev1.PersistentVolumeC
 	requested := claimstate.RequestedVolume(plan)
 	requested.Handle = c.states.VolumeOf(claim.UID).Handle
 
-	readCtx, cancel := loop.UntilStop(ctx, 0) // A shutdown cancels a worker's reads at once.
+	readCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	deletingPV, err := c.watchDeletion(readCtx, plan, requested, time.Now())
 	switch {
