@@ -348,7 +348,7 @@ func (w *world) pass(day bool) {
 		if day {
 			w.mayGiveUp = w.trouble == replacedNode
 			age(&op.Progress.OrphanedSince, &op.Progress.WaitingSince)
-			w.lease.expired = w.recorded() && !op.Progress.OrphanedSince.IsZero()
+			w.lease.expired = w.recorded() && op.Progress.IsOrphaned()
 		}
 	})
 	if s, ok := w.state.(Unsaved); ok {

@@ -25,7 +25,7 @@ var errHistoryLost = errors.New("the API server's history no longer shows whethe
 // operation continues. claim is nil if it is gone. A claim that is unbound or has another volume proves
 // that it never had this one, and so does a record that was written after the operation was orphaned.
 func (op Operation) MayBeOutdated(claim *corev1.PersistentVolumeClaim) bool {
-	return op.RecordedAt.PVs != "" && op.Progress.OrphanedSince.IsZero() &&
+	return op.RecordedAt.PVs != "" && !op.Progress.IsOrphaned() &&
 		(claim == nil || claim.Spec.VolumeName == op.Plan.VolumeName())
 }
 

@@ -60,6 +60,9 @@ type Progress struct {
 	EndsAt time.Time `json:"endsAt,omitzero"`
 }
 
+// IsOrphaned reports whether the operation has been found to be orphaned.
+func (p Progress) IsOrphaned() bool { return !p.OrphanedSince.IsZero() }
+
 // withUnsavedVolume returns the progress after the API server has refused the PersistentVolume. The
 // Lease doesn't store the handle, so a restart or a new request loses the driver's response, just as
 // if the call had been cut off. Each request that replaces the current one may leave a volume
@@ -378,7 +381,7 @@ func (op Operation) NextRequest(current *Plan, now time.Time) PrepareCall {
 // such a call can confirm a final error. An orphaned operation is given up after a while, so it can't
 // wait for an outdated entry to expire.
 func (op Operation) NeedsLatestSecret() bool {
-	return op.Calls.LastFinal || op.Calls.secretInDoubt || !op.Progress.OrphanedSince.IsZero()
+	return op.Calls.LastFinal || op.Calls.secretInDoubt || op.Progress.IsOrphaned()
 }
 
 // retried begins another call of an open operation. The request is written to the Lease first.

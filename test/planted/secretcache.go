@@ -79,7 +79,7 @@ var secretCacheFaults = []coreFault{
 	},
 	{"DoubtedSecretReused", only(provisioner, "TestOpenOperationReadsItsSecretAfterAFinalError"), openStep, "op.Calls.secretInDoubt", unmet},
 	{"SecretReusedAfterError", only(provisioner, "TestOpenOperationKeepsReadingItsSecretWhileErrorsAreFinal"), openStep, "return op.Calls.LastFinal", unmet},
-	{"OrphanReusesSecret", only(provisioner, "TestCrashAndRotationLeakNothing"), openStep, "|| !op.Progress.OrphanedSince.IsZero()", unmet},
+	{"OrphanReusesSecret", only(provisioner, "TestCrashAndRotationLeakNothing"), openStep, "|| op.Progress.IsOrphaned()", unmet},
 	{
 		"EveryRetryReadsSecret", only(provisioner, "TestSlowCreationUsesTheCachedSecret"),
 		openStep, "NeedsLatestSecret() bool {", "$ANCHOR if $ON && op.Calls.Unanswered { return true }",

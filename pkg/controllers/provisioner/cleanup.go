@@ -137,7 +137,7 @@ func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.L
 	standing := provisioning.Living
 	// The operation is orphaned if its claim no longer needs the volume. The operation may know
 	// that before the cache does, because a new leader reads the claim from the API server.
-	knownAsOrphan := !leftover.Operation.Progress.OrphanedSince.IsZero()
+	knownAsOrphan := leftover.Operation.Progress.IsOrphaned()
 	if knownAsOrphan || claimstate.IsBoundOrDeleted(p.cachedClaim) {
 		standing = provisioning.Orphaned
 	}

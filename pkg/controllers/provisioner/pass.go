@@ -112,7 +112,7 @@ func (p *pass) operation() provisioning.Operation {
 // server. It returns nil if the claim is gone.
 func (c *Controller) currentClaim(ctx context.Context, p *pass) (*corev1.PersistentVolumeClaim, error) {
 	// The operation can learn from the API server that it is orphaned before the cache shows that.
-	knownAsOrphan := !p.operation().Progress.OrphanedSince.IsZero()
+	knownAsOrphan := p.operation().Progress.IsOrphaned()
 	cacheDisagrees := knownAsOrphan && !claimstate.IsBoundOrDeleted(p.cachedClaim)
 	if p.caughtUp && !cacheDisagrees {
 		return p.cachedClaim, nil

@@ -94,7 +94,7 @@ func (c *Controller) reportUnfinished(ctx context.Context) {
 		op := p.operation()
 		// The next process resumes a recorded operation. It also requests the same volume again if
 		// the claim still needs a volume.
-		if op.Recorded || op.Progress.OrphanedSince.IsZero() && !claimstate.IsBoundOrDeleted(p.cachedClaim) {
+		if op.Recorded || !op.Progress.IsOrphaned() && !claimstate.IsBoundOrDeleted(p.cachedClaim) {
 			logger.Info("Left to the next process", "PVC", klog.KObj(op.Plan.Claim), "volume", op.Plan.VolumeName())
 			continue
 		}

@@ -166,7 +166,7 @@ func waitsForClass(state provisioning.State, class *storagev1.StorageClass) bool
 	// An operation is orphaned if its claim no longer needs the volume. It then uses its class only
 	// to name the Secret, so a change of the class queues it in just two cases: it was reported as
 	// stuck, or the class differs from the plan's, which may end the operation.
-	isOrphaned := !op.Progress.OrphanedSince.IsZero()
+	isOrphaned := op.Progress.IsOrphaned()
 	isStuck := !op.ReportedAt.IsZero()
 	return !isOrphaned || isStuck || op.Plan.ClassChanged(class)
 }

@@ -63,7 +63,7 @@ func addOperations(
 
 // isOrphaned reports whether the operation's PVC is gone, is being deleted, or has another volume.
 func isOrphaned(op *operations.Operation) bool {
-	return !op.Progress.OrphanedSince.IsZero()
+	return op.Progress.IsOrphaned()
 }
 
 // newOperationReport returns what a record says about its operation. hasPV is true if a

@@ -172,7 +172,7 @@ func (f *VolumeFacts) completeFacts(facts *guard.Facts) {
 			continue
 		}
 		clone := guard.Clone{Claim: claimKeyOf(op)}
-		if !op.Progress.OrphanedSince.IsZero() {
+		if op.Progress.IsOrphaned() {
 			// An orphaned clone holds up its source only for a limited time.
 			clone.Until = releasedAt(pv).Add(f.RetryMax)
 		}
