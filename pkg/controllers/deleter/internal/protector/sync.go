@@ -10,10 +10,10 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
@@ -132,7 +132,7 @@ func (p *Protector) removeStaleOptOut(ctx context.Context, pv *corev1.Persistent
 	if !isStale || p.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
-	if err := shared.PatchPV(ctx, p.background, pv.Name, patch); err != nil {
+	if _, err := pvpatch.Apply(ctx, p.background, pv.Name, patch); err != nil {
 		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer applies, trying again",
 			"reason", err.Error())
 		return loop.Requeue()

@@ -14,7 +14,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
@@ -198,7 +197,7 @@ func (r *Rebinder) bindEarlier(
 		return r.awaitVolumeNode(ctx, claim, pv)
 	}
 
-	err := shared.PatchPV(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
+	_, err := pvpatch.Apply(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
 	// Unless the API server has clearly rejected the patch, the volume may now be reserved.
 	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
 		r.memory.update(claim.UID, func(w *watchedClaim) { w.reservedPV = pv })
@@ -260,7 +259,7 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 			continue
 		}
 		// The patch also fails if another process has just given the volume to this claim.
-		err := shared.PatchPV(ctx, r.reader.Client, v.PV.Name, rebind.OptOutPatch(v.PV))
+		_, err := pvpatch.Apply(ctx, r.reader.Client, v.PV.Name, rebind.OptOutPatch(v.PV))
 		if apierrors.IsForbidden(err) {
 			r.warnOnce(claim, v.PV, eventNotExcluded(v.PV, err))
 		} else if err != nil {
