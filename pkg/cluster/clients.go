@@ -84,6 +84,9 @@ type Clients struct {
 	// Grants is for ReferenceGrants.
 	Grants GrantsClient
 
+	// Clock is the API server's clock. The responses to these clients set it.
+	Clock *serverclock.Clock
+
 	// SharesElectionPriority is true for a service account in kube-system. When that account gets,
 	// creates or updates any Lease, API Priority and Fairness uses the priority level of the control
 	// plane's leader elections, where requests are queued instead of refused.
@@ -158,7 +161,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 		return intercept(client, claimWrites.send)
 	}
 	unlimited := Limits{QPS: -1}
-	c := &Clients{SharesElectionPriority: isSystemAccount(cfg), NoStreamingLists: settings.NoStreamingLists}
+	c := &Clients{Clock: clock, SharesElectionPriority: isSystemAccount(cfg), NoStreamingLists: settings.NoStreamingLists}
 	for _, client := range []struct {
 		name   string
 		into   *kubernetes.Interface

@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
@@ -54,6 +55,8 @@ type Reader struct {
 	Snapshots snapshotclient.Interface
 	Cache     Cache
 	Settings  provisioning.Settings
+	// Clock is the API server's clock, by which delete delays are counted.
+	Clock *serverclock.Clock
 
 	// DeletionClient has its own rate limit, for reads that confirm a deletion. It defaults to Client.
 	DeletionClient kubernetes.Interface

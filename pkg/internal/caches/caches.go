@@ -111,6 +111,7 @@ func newCaches(
 		Snapshots:        clients.Snapshot,
 		Cache:            readerCache,
 		Settings:         settings,
+		Clock:            clients.Clock,
 		Secrets:          secretcache.New(o.Connection.SecretCacheTTL, o.Connection.SecretCacheMaxEntries),
 		Translator:       translator,
 		VACEnabled:       func() bool { return gates.VolumeAttributesClass },
