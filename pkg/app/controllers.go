@@ -22,7 +22,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/causes"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
@@ -84,10 +83,10 @@ func newBuilder(ctx context.Context, s *sidecar, d *driver.Driver, c *caches.Cac
 	}
 }
 
-// volumeControllers returns the controller that creates volumes and the one that deletes them. If
-// capacity tracking is enabled, both notify capacityController of created and deleted volumes.
+// volumeControllers returns the controller that creates volumes and the one that deletes them. Both
+// notify storageCapacity of created and deleted volumes.
 func (b *builder) volumeControllers(
-	ctx context.Context, capacityController controller,
+	ctx context.Context, storageCapacity capacityController,
 ) (*provisioner.Controller, controller, error) {
 	work := &b.options.Work
 	recorder := events.NewRecorder(b.recorder(), b.events.Recorder(wellknown.EventComponent))
@@ -97,9 +96,7 @@ func (b *builder) volumeControllers(
 	parts.Gate = b.gate
 	parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)
 	parts.WithMigrated = driver.WithMigrated
-	if observer, enabled := capacityController.(shared.Observer); enabled {
-		parts.Observer = observer
-	}
+	parts.Observer = storageCapacity
 
 	ownership, err := b.ownership(ctx, recorder)
 	if err != nil {
@@ -132,12 +129,12 @@ func (b *builder) volumeControllers(
 	}
 
 	deletion, err := deleter.New(deleter.Config{
-		Parts:     parts,
-		Informers: b.informers,
-		Driver:    b.driver,
-		Creations: creation,
-		Workers:   work.Deleting(),
-		Pod:       b.pod(),
+		Parts:       parts,
+		Informers:   b.informers,
+		Driver:      b.driver,
+		Provisioner: creation,
+		Workers:     work.Deleting(),
+		Pod:         b.pod(),
 	})
 	return creation, deletion, err
 }
@@ -145,23 +142,29 @@ func (b *builder) volumeControllers(
 // Other code looks for these optional interfaces with type assertions, which would fail silently if a
 // method changed. These lines make the build fail instead.
 var (
-	_ deleter.Operations      = (*provisioner.Controller)(nil)
-	_ optional.Rebinder       = (*provisioner.Controller)(nil)
-	_ shared.Observer         = (*capacity.Controller)(nil)
-	_ causes.CachedTopologies = (*segments.Index)(nil)
-	_ optional.AllNodes       = (*segments.Index)(nil)
-	_ optional.NodeLabels     = (*segments.Index)(nil)
-	_ optional.Contender      = (*nodedeployment.Ownership)(nil)
-	_ optional.Reconnector    = (*driver.Driver)(nil)
+	_ optional.Contender   = (*nodedeployment.Ownership)(nil)
+	_ optional.Reconnector = (*driver.Driver)(nil)
 )
+
+// capacityController is a controller that needs to know about created and deleted volumes.
+type capacityController interface {
+	controller
+	shared.Observer
+}
+
+// noCapacity is the capacityController without --enable-capacity.
+type noCapacity struct {
+	disabled
+	shared.NoObserver
+}
 
 // capacity returns the controller that publishes CSIStorageCapacity objects. It asks the API server
 // for the owner of those objects, such as the sidecar's Deployment.
-func (b *builder) capacity(ctx context.Context, topology *segments.Index) (controller, error) {
+func (b *builder) capacity(ctx context.Context, topology *segments.Index) (capacityController, error) {
 	o := b.options.Capacity
 	env := b.options.Environment
 	if !o.Enabled {
-		return disabled{}, nil
+		return noCapacity{}, nil
 	}
 	if !b.driver.Identity().Controller.Has(csi.ControllerServiceCapability_RPC_GET_CAPACITY) {
 		klog.FromContext(ctx).Info(

@@ -81,6 +81,7 @@ func (b *builder) addNodeCleanup() error {
 	nodes, err := nodecleanup.New(nodecleanup.Config{
 		Cache:       b.informers,
 		Client:      b.clients.Background,
+		Clock:       b.clients.Clock,
 		Recorder:    b.events.Recorder(wellknown.EventComponent),
 		Driver:      b.settings.Driver,
 		InTree:      b.settings.InTree,

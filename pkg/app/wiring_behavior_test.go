@@ -17,6 +17,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/rest"
 
@@ -137,6 +138,36 @@ func TestNodeCleanupRemovesWhatANodeHasLeft(t *testing.T) {
 		}
 		if diff := cmp.Diff([]string{wellknown.EventComponent}, sets.List(sources)); diff != "" {
 			t.Errorf("sources of the events on the PV (-want +got):\n%s", diff)
+		}
+	})
+}
+
+func TestDelaysAreCountedByTheClockOfTheAPIServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newSimulation(t, inMode("node with capacity"))
+		m.clockSkew = 24 * time.Hour
+		names := map[string]string{"of-the-deleter": ownZone, "of-the-node-cleanup": "lost"}
+		for name, zoneName := range names {
+			pv := m.releasedPV(name, zoneName)
+			pv.Status.LastPhaseTransitionTime = new(metav1.NewTime(time.Now().Add(-m.clockSkew)))
+			m.add(pv)
+		}
+		m.run()
+
+		delay, err := time.ParseDuration(values["--delete-delay"])
+		requireNoError(t, err)
+		time.Sleep(delay - time.Minute)
+		for name := range names {
+			if !m.has("persistentvolumes", name) {
+				t.Errorf("the PV %s was deleted during --delete-delay", name)
+			}
+		}
+
+		time.Sleep(10 * time.Minute)
+		for name := range names {
+			if m.has("persistentvolumes", name) {
+				t.Errorf("the PV %s stays after --delete-delay", name)
+			}
 		}
 	})
 }

@@ -45,7 +45,6 @@ var (
 		"Background": "protector.background",
 		"Finalizers": "pvFinalizers",
 		"Gate":       "queue.cfg.Gate",
-		"Creations":  "provisioner.Creations",
 		"Pod":        "protector.pod",
 		"Registerer": notKept,
 	}
@@ -127,8 +126,8 @@ func (i *inspector) readCaches() {
 	i.set("informers", "only this node", when(!i.at(i.informers, "pvs.filter").IsNil(), yes))
 	i.add("informers", "PVs by claim", i.at(i.informers, "pvsByClaimUID"))
 
-	if typeName(reflect.ValueOf(i.reader.Cache)) == "caches.scopedCache" {
-		i.addAll("scope of the caches", i.at(i.reader.Cache, "scope.instance"))
+	if i.reader.Scope != nil {
+		i.addAll("scope of the caches", i.at(i.reader.Scope, "instance"))
 	}
 	if i.reader.Topologies != nil {
 		i.readTopology(i.reader.Topologies)
@@ -149,7 +148,7 @@ func (i *inspector) readControllers(all controllers) {
 	var creator *provisioner.Controller
 	for _, c := range all {
 		switch c := c.(type) {
-		case disabled:
+		case disabled, noCapacity:
 		case controllers:
 			i.readControllers(c)
 		case *provisioner.Controller:
@@ -285,6 +284,8 @@ func (i *inspector) describe(v reflect.Value) string {
 		return pairs(value.Map())
 	case map[string]string:
 		return pairs(value)
+	case *serverclock.Clock:
+		return when(value == i.clients.Clock, "the clock of the clients")
 	case time.Duration:
 		return value.String()
 	}

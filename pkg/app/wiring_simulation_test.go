@@ -55,7 +55,9 @@ type simulation struct {
 	signal func()
 	// isDown makes all requests to the API server fail.
 	isDown atomic.Bool
-	wired  chan wiredSidecar
+	// clockSkew, if set before run, is how far the local clock is ahead of the API server's.
+	clockSkew time.Duration
+	wired     chan wiredSidecar
 
 	mu        sync.Mutex
 	userAgent string
@@ -182,7 +184,9 @@ func (m *simulation) RoundTrip(raw *http.Request) (*http.Response, error) {
 	if request.IsStreamingList() {
 		m.streamed = append(m.streamed, request.Resource.Resource)
 	}
-	return m.api.Serve(raw.Context(), request, fakeapi.UpToDate{}), nil
+	response := m.api.Serve(raw.Context(), request, fakeapi.UpToDate{})
+	response.Header.Set("Date", time.Now().Add(-m.clockSkew).UTC().Format(http.TimeFormat))
+	return response, nil
 }
 
 func (m *simulation) requested() []string {

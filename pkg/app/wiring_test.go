@@ -123,7 +123,7 @@ func TestEachFlagReachesAPart(t *testing.T) {
 func TestEachHiddenConfigHasItsKnownFields(t *testing.T) {
 	t.Parallel()
 	for config, tested := range map[reflect.Type]string{
-		reflect.TypeFor[nodecleanup.Config]():       "Cache Client Recorder Driver InTree Interval ClaimGrace VolumeGrace DeleteDelay",
+		reflect.TypeFor[nodecleanup.Config]():       "Cache Client Clock Recorder Driver InTree Interval ClaimGrace VolumeGrace DeleteDelay",
 		reflect.TypeFor[operations.SweeperConfig](): "Leases Nodes Driver",
 		reflect.TypeFor[capacity.SweeperConfig]():   "Client Metadata DriverName Namespace Interval",
 		reflect.TypeFor[cluster.OwnerConfig]():      "Metadata Discovery Namespace Pod Level",
@@ -324,7 +324,9 @@ func wantedWiring(s setup) wiring {
 		"DeletionClient":   "Deletion client",
 		"BeforeSaveClient": "BeforeSave client",
 		"Snapshots":        "Snapshot client",
-		"Cache":            when(onNode, "caches.scopedCache") + when(!onNode, "cluster.Informers"),
+		"Cache":            "cluster.Informers",
+		"Scope":            when(onNode, "nodecache.Scope"),
+		"Clock":            "the clock of the clients",
 		"Settings":         "the settings",
 		"Topologies":       when(topology, "segments.Index"),
 		"Translator":       translator,
@@ -347,7 +349,7 @@ func wantedWiring(s setup) wiring {
 		"Deletions":    "deletions.Tracker",
 		"RetryStart":   retryStart,
 		"RetryMax":     retryMax,
-		"Observer":     when(publishes, "capacity.Controller") + when(!publishes, "shared.noObserver"),
+		"Observer":     when(publishes, "capacity.Controller") + when(!publishes, "app.noCapacity"),
 		"Tracer":       when(traces, "trace.Tracer"),
 		"WithMigrated": "driver.WithMigrated",
 	}
@@ -368,12 +370,12 @@ func wantedWiring(s setup) wiring {
 		"MaxPerSource":  s.get("--max-creates-per-source"),
 	}
 	w["deleter"] = fields{
-		"Gate":      closure,
-		"Informers": "cluster.Informers",
-		"Driver":    "driver.Driver",
-		"Creations": "provisioner.Controller",
-		"Workers":   cmp.Or(s.get("--delete-threads"), s.get("--worker-threads")),
-		"Pod":       pod,
+		"Gate":        closure,
+		"Informers":   "cluster.Informers",
+		"Driver":      "driver.Driver",
+		"Provisioner": "provisioner.Controller",
+		"Workers":     cmp.Or(s.get("--delete-threads"), s.get("--worker-threads")),
+		"Pod":         pod,
 	}
 	maps.Copy(w["provisioner"], sharedParts)
 	maps.Copy(w["deleter"], sharedParts)

@@ -57,6 +57,4 @@
 //   - listreader.go trims the objects of a list as they arrive, and listitem.go decodes each one.
 //   - nodescope.go limits the caches to what one node needs, with the filter of filter.go.
 //   - selection.go lets the API server leave out the PVs of other nodes.
-//
-// deprecated.go keeps released names working.
 package cluster

@@ -46,6 +46,8 @@ type InformersConfig struct {
 	// NoStandby means that the process works from its start, without leader election. If a consistent
 	// read has filled a cache, CaughtUp then returns true as soon as that cache has synced.
 	NoStandby bool
+	// Scope, if set, limits the caches of PVs and PVCs to what one node needs.
+	Scope *nodecache.Scope
 	// FromWatchCache sets CacheConfig.FromWatchCache for all caches. It is for --node-deployment.
 	FromWatchCache bool
 	// NoStreamingLists sets CacheConfig.NoStreamingLists for all caches.
@@ -145,7 +147,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	if i.attachments != nil {
 		i.attachments.optional = !cfg.Attachments
 	}
-	if err := i.limitTo(nodecache.Of(cfg.Client), trim); err != nil {
+	if err := i.limitTo(cfg.Scope, trim); err != nil {
 		return nil, err
 	}
 	i.prepareForManyVolumes(cfg.Client)

@@ -123,30 +123,6 @@ func TestReadingTheCaches(t *testing.T) {
 	}
 }
 
-func TestPVsByClaimName(t *testing.T) {
-	t.Parallel()
-	pv := func(name, driver, namespace, claim string) *corev1.PersistentVolume {
-		pv := fullPV(driver)
-		pv.Name, pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name = name, namespace, claim
-		pv.Spec.CSI.VolumeHandle = "share/" + claim
-		return pv
-	}
-	static, unclaimed, opaque := pv("static", testDriver, "ns", "c"), fullPV(testDriver), pv("opaque", testDriver, "ns", "c")
-	static.Annotations, unclaimed.Spec.ClaimRef, opaque.Spec.CSI.VolumeHandle = nil, nil, "17"
-	objects := []runtime.Object{
-		static, unclaimed, opaque, pv("own", testDriver, "ns", "c"), pv("foreign", "other.test", "ns", "c"),
-		pv("elsewhere", testDriver, "other", "c"), pv("neighbor", testDriver, "ns", "cc"),
-	}
-	i, _ := running(t, InformersConfig{}, objects...)
-	var names []string
-	for _, pv := range i.PVsByClaimName("ns", "c") {
-		names = append(names, pv.Name)
-	}
-	if diff := cmp.Diff([]string{"own", "static"}, names); diff != "" {
-		t.Errorf("PersistentVolumes (-want +got):\n%s", diff)
-	}
-}
-
 // PVsByHandle finds PersistentVolumes with any volume source and provisioner.
 func TestPVsByHandle(t *testing.T) {
 	t.Parallel()

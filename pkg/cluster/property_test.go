@@ -209,10 +209,8 @@ func checkPVReaders(t *testing.T, i *Informers, plain []*corev1.PersistentVolume
 		namesakes := where(claimed, func(v pv) bool { return v.Spec.ClaimRef.Name == word })
 		wantMatching(t, "PVsByHandle", i.PVsByHandle(word), plain, func(v pv) bool { return handleOf(v) == word })
 		wantMatching(t, "PVsByPath", i.PVsByPath(word), plain, hasPath)
-		wantMatching(t, "PVsByDirectory", i.PVsByDirectory(word), plain, hasPath)
 		wantMatching(t, "ReleasedPVsByPath", i.ReleasedPVsByPath(word), where(plain, volume.ShouldDelete), hasPath)
 		wantMatching(t, "PVsOfClaimName", i.PVsOfClaimName("fast", types.NamespacedName{Namespace: "ns", Name: word}), namesakes, isFast)
-		wantMatching(t, "PVsByClaimName", i.PVsByClaimName("ns", word), namesakes, func(v pv) bool { return handleOf(v) == word })
 
 		// If several volumes refer to the claim, any of them will do.
 		got := i.PVOfClaim(types.UID(word))

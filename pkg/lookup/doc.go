@@ -29,5 +29,4 @@
 //
 //   - probe.go asks whether the API server serves this process at all.
 //   - sharedlist.go lists, once for all callers, the objects that a cache may still lack.
-//   - deprecated.go keeps released names working.
 package lookup

@@ -9,8 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
@@ -18,11 +16,10 @@ import (
 // checkSourceReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity
 // of the PersistentVolume to clone. After an error, the answer is unknown and the field is false.
 func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.Facts) error {
-	nodes, ok := r.Topologies.(optional.NodeLabels)
-	if !ok || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
+	if r.Topologies == nil || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
 		return nil
 	}
-	reaches, err := nodes.Reaches(ctx, facts.SelectedNode, facts.SourcePV.Spec.NodeAffinity)
+	reaches, err := r.Topologies.Reaches(ctx, facts.SelectedNode, facts.SourcePV.Spec.NodeAffinity)
 	facts.SourceOutOfReach = err == nil && !reaches
 	return err
 }
@@ -79,15 +76,13 @@ func (r *Reader) readSourcePlace(ctx context.Context, facts *provisioning.Facts)
 
 // pvOfClaim returns the PV of the PVC with that name, or nil if that PVC is missing or has none.
 func (r *Reader) pvOfClaim(ctx context.Context, name types.NamespacedName) (*corev1.PersistentVolume, error) {
-	// The scope is nil unless the cache omits the objects of other nodes.
-	scope := nodecache.Of(r.Cache)
-	if scope == nil {
+	if r.Scope == nil {
 		if claim := r.Cache.Claim(name.Namespace, name.Name); claim != nil {
 			return r.Cache.PV(claim.Spec.VolumeName), nil
 		}
 		return nil, nil //nolint:nilnil // The PVC does not exist.
 	}
-	if pv, known := scope.PVOfClaim(name); known {
+	if pv, known := r.Scope.PVOfClaim(name); known {
 		return pv, nil
 	}
 

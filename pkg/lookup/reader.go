@@ -17,6 +17,7 @@ import (
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -30,9 +31,25 @@ type Cache interface {
 	Claim(namespace, name string) *corev1.PersistentVolumeClaim
 	PV(name string) *corev1.PersistentVolume
 	Class(name string) *storagev1.StorageClass
+	Classes() []*storagev1.StorageClass
+
 	// PVsByHandle returns the PersistentVolumes with the volume handle, as provisioning.HandleOf
 	// determines it. The caller may modify the slice.
 	PVsByHandle(handle string) []*corev1.PersistentVolume
+	// PVsByPath returns the PersistentVolumes whose directory, such as an NFS export, has this path.
+	PVsByPath(path string) []*corev1.PersistentVolume
+	// ReleasedPVsByPath returns those of them whose deletion may have begun.
+	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
+	// PVOfClaim returns the PersistentVolume whose claimRef has this UID. It needs to find only those
+	// that were named under earlier values of the --volume-name-* flags; see Settings.HasEarlierName.
+	PVOfClaim(claim types.UID) *corev1.PersistentVolume
+	// PVsOfClaimName returns the PersistentVolumes of a class whose claimRef has this name, with any UID.
+	PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume
+	// FindPVs scans the driver's PersistentVolumes, and returns those that match.
+	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
+	// ClaimsAskingFor returns the unbound claims that name the PersistentVolume in volumeName.
+	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
+
 	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume. The result is empty if
 	// VolumeAttachments are not watched.
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
@@ -43,9 +60,16 @@ type Cache interface {
 	CaughtUp(resource cluster.Resource) bool
 }
 
-// Topologies computes the topology requirements of CreateVolume requests. The results are read-only.
+// Topologies knows the topology of the driver's nodes.
 type Topologies interface {
+	// Require computes the topology requirement of a CreateVolume request. The result is read-only.
 	Require(ctx context.Context, in topology.Request) (*csi.TopologyRequirement, error)
+	// CanRequire reports whether the caches show that Require would succeed.
+	CanRequire(in topology.Request) bool
+	// Reaches reports whether the node satisfies the affinity of a volume.
+	Reaches(ctx context.Context, node string, affinity *corev1.VolumeNodeAffinity) (bool, error)
+	// Unreachable reports whether it is certain that no node can reach a volume with these topologies.
+	Unreachable(accessible []*csi.Topology) bool
 }
 
 // Reader reads Kubernetes objects for one CSI driver, from the caches or from the API server. Its
@@ -77,6 +101,8 @@ type Reader struct {
 	Node string
 	// NodeTopology is the topology of that node, or nil if it is unknown.
 	NodeTopology *csi.Topology
+	// Scope says which PVs and PVCs Cache stores. It is nil if Cache has those of all nodes.
+	Scope *nodecache.Scope
 
 	// listedPVs supplements the cache of PVs until Cache.CaughtUp is true.
 	listedPVs sharedList[*volumeList]
@@ -147,15 +173,6 @@ func getPV(ctx context.Context, client kubernetes.Interface, name string) (*core
 	return live, nil
 }
 
-// claimUIDIndex is implemented by a Cache that can find a PersistentVolume by the UID of its claim.
-// The index needs to hold only the PersistentVolumes that were named under earlier values of the
-// --volume-name-* flags. See Settings.HasEarlierName.
-type claimUIDIndex interface {
-	PVOfClaim(claim types.UID) *corev1.PersistentVolume
-}
-
-var _ claimUIDIndex = (*cluster.Informers)(nil)
-
 // ExistingPV returns the cached PersistentVolume that has the name of the claim's volume, or nil if
 // there is none. The result may belong to another claim. If the claim already got a PersistentVolume
 // before the --volume-name-* flags changed, ExistingPV returns that PersistentVolume instead.
@@ -170,12 +187,10 @@ func (r *Reader) ExistingPV(claim *corev1.PersistentVolumeClaim) *corev1.Persist
 // preferOwnPV returns pv if it belongs to the claim. If not, it looks for a PersistentVolume that
 // was saved for the claim under an earlier name. If it finds none, it returns pv, which may be nil.
 func (r *Reader) preferOwnPV(pv *corev1.PersistentVolume, claimUID types.UID) *corev1.PersistentVolume {
-	cache, ok := r.Cache.(claimUIDIndex)
-	if !ok ||
-		pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claimUID {
+	if pv != nil && pv.Spec.ClaimRef != nil && pv.Spec.ClaimRef.UID == claimUID {
 		return pv
 	}
-	return cmp.Or(cache.PVOfClaim(claimUID), pv)
+	return cmp.Or(r.Cache.PVOfClaim(claimUID), pv)
 }
 
 // listOptionsFor returns the options to list the one object with that name.

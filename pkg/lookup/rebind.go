@@ -12,27 +12,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// namesakeIndex is implemented by a Cache that can find the namesakes of a claim: the
-// PersistentVolumes whose claimRef has the claim's namespace and name, whatever its UID. A
+// CachedNamesakes returns the cached namesakes of the claim that have its StorageClass. Namesakes are
+// the PersistentVolumes whose claimRef has the claim's namespace and name, whatever its UID. A
 // recreated claim may be rebound to one of them; see package rebind.
-type namesakeIndex interface {
-	PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume
-}
-
-var _ namesakeIndex = (*cluster.Informers)(nil)
-
-// CachedNamesakes returns the cached namesakes of the claim that have its StorageClass.
 func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.PersistentVolume {
-	index, ok := r.Cache.(namesakeIndex)
-	if !ok {
-		return nil
-	}
-	return index.PVsOfClaimName(volume.ClassName(claim),
+	return r.Cache.PVsOfClaimName(volume.ClassName(claim),
 		types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name})
 }
 
@@ -40,7 +28,7 @@ func (r *Reader) CachedNamesakes(claim *corev1.PersistentVolumeClaim) []*corev1.
 // a start or a change of leader, the cache may lack the last writes of the previous process. Until
 // the cache has caught up, the names also come from one list request, which all callers share.
 func (r *Reader) NamesakeNames(ctx context.Context, claim *corev1.PersistentVolumeClaim) ([]string, error) {
-	listed, err := r.listedNamesakes.get(ctx, r.Cache, cluster.PVs, r.listNamesakes)
+	listed, err := r.listedNamesakes.get(ctx, r, cluster.PVs, r.listNamesakes)
 	if err != nil {
 		return nil, fmt.Errorf("list PersistentVolumes: %w", err)
 	}
@@ -58,12 +46,11 @@ func namesakeKey(namespace, name string) string { return namespace + "/" + name 
 // their claimRef. It skips those that the cache of this node would not store.
 func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
 	index := nameIndex{}
-	scope := nodecache.Of(r.Cache)
 	for pv, err := range cluster.Items[corev1.PersistentVolume](ctx, r.Client.CoreV1().PersistentVolumes().List) {
 		if err != nil {
 			return nil, err
 		}
-		if scope != nil && !scope.NeedsPV(pv) {
+		if r.Scope != nil && !r.Scope.NeedsPV(pv) {
 			continue
 		}
 		if ref := pv.Spec.ClaimRef; ref != nil && r.Settings.OursPV(pv) {

@@ -20,7 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 )
 
 // caughtUpPoll is how often a running LIST request checks whether the informer cache has caught up,
@@ -57,21 +56,21 @@ type listResult[Index any] struct {
 //
 // The list is canceled once the cache has caught up, so the caller must read the cache afterwards.
 func (s *sharedList[Index]) get(
-	ctx context.Context, cache Cache, resource cluster.Resource, list func(context.Context) (Index, error),
+	ctx context.Context, r *Reader, resource cluster.Resource, list func(context.Context) (Index, error),
 ) (Index, error) {
-	if cache.CaughtUp(resource) {
+	if r.Cache.CaughtUp(resource) {
 		s.result.Store(nil)
 		return nil, nil
 	}
 
 	// All callers share one request. But once a node has dropped its selector, an earlier list is
 	// both incomplete and outdated.
-	selector := nodecache.Of(cache).PVSelector()
+	selector := r.Scope.PVSelector()
 	result, err, _ := s.listing.Do(selector, func() (any, error) {
 		if earlier := s.result.Load(); earlier != nil && earlier.selector == selector {
 			return earlier.index, nil
 		}
-		listCtx, cancel := untilCaughtUp(ctx, cache, resource)
+		listCtx, cancel := untilCaughtUp(ctx, r.Cache, resource)
 		defer cancel()
 
 		index, err := list(listCtx)
@@ -110,7 +109,7 @@ type volumeList struct {
 
 // listedVolumes returns the shared list of PersistentVolumes, or nil if the cache has caught up.
 func (r *Reader) listedVolumes(ctx context.Context) (*volumeList, error) {
-	return r.listedPVs.get(ctx, r.Cache, cluster.PVs, r.listPVs)
+	return r.listedPVs.get(ctx, r, cluster.PVs, r.listPVs)
 }
 
 func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
@@ -140,7 +139,7 @@ func (r *Reader) listPVs(ctx context.Context) (*volumeList, error) {
 
 // selectedPVs lists the PersistentVolumes with the label selector of the cache, if that has one.
 func (r *Reader) selectedPVs(ctx context.Context, client kubernetes.Interface) iter.Seq2[*corev1.PersistentVolume, error] {
-	selector := nodecache.Of(r.Cache).PVSelector()
+	selector := r.Scope.PVSelector()
 	return cluster.Items[corev1.PersistentVolume](ctx,
 		func(ctx context.Context, options metav1.ListOptions) (*corev1.PersistentVolumeList, error) {
 			options.LabelSelector = selector

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
@@ -35,6 +36,12 @@ func (c *laggingCache) AttachmentsOf(string) []*storagev1.VolumeAttachment { ret
 
 func (c *laggingCache) PVsByHandle(string) []*corev1.PersistentVolume {
 	return slices.Collect(maps.Values(c.pvs))
+}
+
+func (*laggingCache) PVOfClaim(types.UID) *corev1.PersistentVolume { return nil }
+
+func (*laggingCache) PVsOfClaimName(string, types.NamespacedName) []*corev1.PersistentVolume {
+	return nil
 }
 
 func TestListAfterATakeoverKeepsOnlyWhatTheCacheLacks(t *testing.T) {
@@ -82,14 +89,6 @@ func TestAttachmentThatReachesTheCacheDuringTheList(t *testing.T) {
 	}
 }
 
-// nodeCache is an empty cache of the node "here".
-type nodeCache struct {
-	laggingCache
-	scope *nodecache.Scope
-}
-
-func (c *nodeCache) NodeScope() *nodecache.Scope { return c.scope }
-
 func TestListsAfterATakeoverSkipOtherNodes(t *testing.T) {
 	t.Parallel()
 	on := func(node string) *csi.Topology { return &csi.Topology{Segments: map[string]string{"node": node}} }
@@ -104,7 +103,7 @@ func TestListsAfterATakeoverSkipOtherNodes(t *testing.T) {
 	}
 	scope := nodecache.NewScope(r.Instance())
 	scope.Attach(nodecache.Caches{IsOwn: r.Settings.OursPV})
-	r.Cache = &nodeCache{scope: scope}
+	r.Cache, r.Scope = &laggingCache{}, scope
 
 	list, err := r.listPVs(t.Context())
 	if err != nil {

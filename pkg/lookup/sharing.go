@@ -9,24 +9,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// deletionIndexes is implemented by a Cache that has the indexes for the guards, which are the
-// checks that decide whether a volume may be deleted. Two volumes can share data if they have the
-// same handle or the same directory, such as an NFS path. Deleting one can then erase the other.
-type deletionIndexes interface {
-	PVsByPath(path string) []*corev1.PersistentVolume
-	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
-	// ClaimsAskingFor returns the unbound claims that name the PersistentVolume in volumeName.
-	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
-}
-
-var _ deletionIndexes = (*cluster.Informers)(nil)
+// Two volumes can share data if they have the same handle or the same directory, such as an NFS path.
+// Deleting one can then erase the other.
 
 // Objects returns the view of the caches that the guards evaluate.
 func (r *Reader) Objects() guard.Objects {
@@ -34,7 +24,7 @@ func (r *Reader) Objects() guard.Objects {
 		Settings:      r.Settings,
 		Sharing:       r.Sharing,
 		Claim:         r.Cache.Claim,
-		Asking:        indexesOf(r.Cache).ClaimsAskingFor,
+		Asking:        r.Cache.ClaimsAskingFor,
 		AttachmentsOf: r.Cache.AttachmentsOf,
 		Volume: func(pvName string) provisioning.Volume {
 			if pv := r.Cache.PV(pvName); pv != nil {
@@ -62,7 +52,7 @@ func (r *Reader) Sharing(vol provisioning.Volume) []provisioning.Volume {
 func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentVolume {
 	pvs := r.Cache.PVsByHandle(vol.Handle)
 	if vol.Directory.Known {
-		pvs = append(pvs, indexesOf(r.Cache).PVsByPath(vol.Directory.Path)...)
+		pvs = append(pvs, r.Cache.PVsByPath(vol.Directory.Path)...)
 	}
 	return pvs
 }
@@ -73,7 +63,7 @@ func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentV
 func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume {
 	pvs := r.Cache.PVsByHandle(vol.Handle)
 	if vol.Directory.Path != "" {
-		pvs = append(pvs, indexesOf(r.Cache).ReleasedPVsByPath(vol.Directory.Path)...)
+		pvs = append(pvs, r.Cache.ReleasedPVsByPath(vol.Directory.Path)...)
 	}
 	return r.filterReleasedSharing(vol, pvs)
 }

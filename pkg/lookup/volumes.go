@@ -13,7 +13,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -101,8 +100,7 @@ func (r *Reader) OnOtherNode(pv *corev1.PersistentVolume) bool {
 // Unreachable reports whether it is certain that no node can reach a volume with these topologies.
 // It returns false with --node-deployment, where a sidecar does not know the other nodes.
 func (r *Reader) Unreachable(accessible []*csi.Topology) bool {
-	nodes, ok := r.Topologies.(optional.AllNodes)
-	return ok && r.Node == "" && nodes.Unreachable(accessible)
+	return r.Topologies != nil && r.Node == "" && r.Topologies.Unreachable(accessible)
 }
 
 // AttachedError means that a volume cannot be deleted because it is attached to a node.
@@ -142,7 +140,7 @@ func (r *Reader) CheckDetachedLive(ctx context.Context, pv *corev1.PersistentVol
 		return err
 	}
 
-	listed, err := r.listedAttachments.get(ctx, r.Cache, cluster.Attachments, r.listAttachments)
+	listed, err := r.listedAttachments.get(ctx, r, cluster.Attachments, r.listAttachments)
 	if err != nil {
 		return fmt.Errorf("list VolumeAttachments of PersistentVolume %s: %w", pv.Name, err)
 	}

@@ -15,10 +15,13 @@ import (
 )
 
 // requireError is the error of each requirement.
-type requireError struct{ error }
+type requireError struct {
+	lookup.Topologies
+	err error
+}
 
 func (e requireError) Require(context.Context, topology.Request) (*csi.TopologyRequirement, error) {
-	return nil, e.error
+	return nil, e.err
 }
 
 func TestDecide(t *testing.T) {
@@ -40,17 +43,17 @@ func TestDecide(t *testing.T) {
 		"this node is selected":                 {selected: "n1", class: class(late), want: Owned},
 		"this node is selected, class unknown":  {selected: "n1", want: Owned},
 		"this node is selected, immediate off":  {selected: "n1", class: class(immediate), off: true, want: Owned},
-		"this node is selected but excluded":    {selected: "n1", class: class(immediate, term), topologies: requireError{excluded}, want: Owned},
+		"this node is selected but excluded":    {selected: "n1", class: class(immediate, term), topologies: requireError{err: excluded}, want: Owned},
 		"another node is selected":              {selected: "n2", class: class(immediate), want: Ignored},
 		"late binding":                          {class: class(late), want: Ignored},
-		"late binding and excluded":             {class: class(late, term), topologies: requireError{excluded}, want: Ignored},
+		"late binding and excluded":             {class: class(late, term), topologies: requireError{err: excluded}, want: Ignored},
 		"no binding mode":                       {class: &storagev1.StorageClass{}, want: Ignored},
 		"no class":                              {want: Ignored},
 		"immediate, but switched off":           {class: class(immediate), off: true, want: Ignored},
 		"immediate":                             {class: class(immediate), want: Contend},
-		"immediate without allowedTopologies":   {class: class(immediate), topologies: requireError{excluded}, want: Contend},
+		"immediate without allowedTopologies":   {class: class(immediate), topologies: requireError{err: excluded}, want: Contend},
 		"immediate and allowed":                 {class: class(immediate, term), topologies: requireError{}, want: Contend},
-		"immediate and excluded":                {class: class(immediate, term), topologies: requireError{excluded}, want: Ignored, wantErr: excluded},
+		"immediate and excluded":                {class: class(immediate, term), topologies: requireError{err: excluded}, want: Ignored, wantErr: excluded},
 		"immediate, the driver has no topology": {class: class(immediate, term), want: Contend},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 )
@@ -27,13 +26,12 @@ const (
 // needsRead reports whether only the API server can tell where the source of a clone is.
 func (o *Ownership) needsRead(claim *corev1.PersistentVolumeClaim) bool {
 	reader := o.Reader
-	scope := nodecache.Of(reader.Cache)
 	ref, err := source.Of(claim, reader.Settings.CrossNamespace)
-	// Without topology, a source PVC is tied to no place. scope is nil if the caches have all PVs.
-	if hasPlace := err == nil && ref.Kind == source.Claim && reader.Topologies != nil; !hasPlace || scope == nil {
+	// Without topology, a source PVC is tied to no place. Without a scope, the caches have all PVs.
+	if hasPlace := err == nil && ref.Kind == source.Claim && reader.Topologies != nil; !hasPlace || reader.Scope == nil {
 		return false
 	}
-	_, known := scope.PVOfClaim(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+	_, known := reader.Scope.PVOfClaim(types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
 	return !known
 }
 

@@ -211,9 +211,6 @@ func (w logWriter) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// ErrNotYet is the result of a readiness check before its component has started.
-var ErrNotYet = errors.New("not yet")
-
 // CheckAddress returns an error if address isn't valid as HTTPConfig.Address. The error's text
 // continues a sentence that begins with the address.
 func CheckAddress(address string) error {

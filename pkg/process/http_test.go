@@ -92,7 +92,7 @@ func TestReadyListsFailedChecks(t *testing.T) {
 	t.Parallel()
 	h := serve(t, HTTPConfig{})
 	wantAnswer(t, h, "/readyz", http.StatusOK, "ok")
-	h.AddReady("driver", func() error { return ErrNotYet })
+	h.AddReady("driver", func() error { return errors.New("not yet") })
 	h.AddReady("caches", func() error { return errors.New("claims are not synced") })
 	h.AddReady("fine", func() error { return nil })
 	status, body := get(t, h, "/readyz")

@@ -14,32 +14,20 @@ import (
 // maxErrorBytes limits the length of an error or an attribute in a span. Events have the same limit.
 const maxErrorBytes = 1024
 
-// Span is an OpenTelemetry span. Without tracing, callers get a nil Span, on which End, KeepOpen and
-// Fail do nothing. Only one goroutine at a time may use a Span, but several may use its context.
+// Span is an OpenTelemetry span. Without tracing, callers get a nil Span, on which End and Fail do
+// nothing. Only one goroutine at a time may use a Span, but several may use its context.
 type Span struct {
 	oteltrace.Span
 
 	tracer oteltrace.Tracer
 	// discarded means that Fail has decided that the span must not be exported.
-	discarded     bool
-	ignoreNextEnd bool
+	discarded bool
 }
 
 // End ends the span and queues it for export. It does not block.
 func (s *Span) End(options ...oteltrace.SpanEndOption) {
-	switch {
-	case s == nil || s.discarded: // A span that never ends is never exported.
-	case s.ignoreNextEnd:
-		s.ignoreNextEnd = false
-	default:
+	if s != nil && !s.discarded { // A span that never ends is never exported.
 		s.Span.End(options...)
-	}
-}
-
-// KeepOpen makes the next End do nothing, for work that continues later, possibly in another goroutine.
-func (s *Span) KeepOpen() {
-	if s != nil {
-		s.ignoreNextEnd = true
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 func (s *environment) runNodeCleanup(edit ...func(*nodecleanup.Config)) {
 	s.Helper()
 	cfg := nodecleanup.Config{
-		Cache: startInformers(s.T, s.clients, s.ns), Client: s.clients.Core, Recorder: s.events.Recorder(wellknown.EventComponent),
+		Cache: startInformers(s.T, s.clients, s.ns), Client: s.clients.Core, Clock: s.clients.Clock, Recorder: s.events.Recorder(wellknown.EventComponent),
 		Driver: s.ns, Interval: 50 * time.Millisecond, ClaimGrace: 100 * time.Millisecond, VolumeGrace: 200 * time.Millisecond,
 	}
 	for _, change := range edit {

@@ -29,7 +29,7 @@ func newVolumeControllers(cfg kit.Setup, informers *cluster.Informers) (*volumeC
 	if err != nil {
 		return nil, err
 	}
-	d, err := deleter.New(deleter.Config{Parts: parts, Informers: informers, Driver: cfg.Driver, Creations: p, Workers: cfg.DeleteWorkers})
+	d, err := deleter.New(deleter.Config{Parts: parts, Informers: informers, Driver: cfg.Driver, Provisioner: p, Workers: cfg.DeleteWorkers})
 	return &volumeControllers{Controller: p, deleter: d}, err
 }
 

@@ -149,7 +149,7 @@ func benchSetup(b *testing.B, client *fakeapi.Server) kit.Setup {
 // runUntil starts a Controller, and returns when the condition holds.
 func runUntil(b *testing.B, setup kit.Setup, done func() bool) (stop func()) {
 	w := &world{}
-	c, err := New(Config{Parts: setup.Parts(), Informers: setup.Cache.(Informers), Driver: w, Creations: w, Workers: 10})
+	c, err := New(Config{Parts: setup.Parts(), Informers: setup.Cache.(Informers), Driver: w, Provisioner: w, Workers: 10})
 	check(b, err)
 	work := klog.NewContext(b.Context(), klog.Logger{})
 	running, cancel := context.WithCancel(work)

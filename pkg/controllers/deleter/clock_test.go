@@ -1,20 +1,17 @@
 package deleter
 
 import (
-	"net/http"
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // delayOfThreeDays configures a sidecar whose clock is ahead of the Date header by skew.
 func delayOfThreeDays(skew time.Duration) func(*kit.Setup) {
 	return func(s *kit.Setup) {
-		clock, date := &serverclock.Clock{}, time.Now().Add(-skew).UTC().Format(http.TimeFormat)
-		clock.Observe(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"Date": {date}}})
-		s.Client, s.Settings.DeleteDelay = serverclock.Client{Interface: s.Client, Clock: clock}, 3*day
+		s.ClockSkew = skew
+		s.Settings.DeleteDelay = 3 * day
 	}
 }
 

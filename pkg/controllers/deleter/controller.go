@@ -1,7 +1,6 @@
 package deleter
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +18,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -37,7 +35,7 @@ type Controller struct {
 	pvAccess     *cluster.Access
 	pvFinalizers *cluster.PVFinalizers
 
-	provisioner provisioner
+	provisioner Provisioner
 	// protector maintains the finalizer and the delete delay of PVs.
 	protector *protector.Protector
 
@@ -77,7 +75,7 @@ type Controller struct {
 func New(cfg Config) (*Controller, error) {
 	if err := shared.CheckRequired(map[string]bool{
 		"Parts": cfg.Parts == nil, "Informers": cfg.Informers == nil, "Driver": cfg.Driver == nil,
-		"Creations": cfg.Creations == nil,
+		"Provisioner": cfg.Provisioner == nil,
 	}); err != nil {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
@@ -88,7 +86,7 @@ func New(cfg Config) (*Controller, error) {
 		settings:     cfg.Reader.Settings,
 		client:       cfg.Reader.Client,
 		pvFinalizers: cfg.Finalizers,
-		provisioner:  provisionerOf(cfg),
+		provisioner:  cfg.Provisioner,
 		events:       cfg.Events,
 		states:       newStates(),
 		unprotected:  newUnprotectedPVs(),
@@ -99,7 +97,7 @@ func New(cfg Config) (*Controller, error) {
 		locks:        cfg.Locks,
 		observer:     cfg.Observer,
 		tracer:       cfg.Tracer,
-		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
+		deletions:    cfg.Deletions,
 		workers:      cfg.Workers,
 		retryStart:   cfg.RetryStart,
 		retryMax:     max(cfg.RetryMax, cfg.RetryStart),
@@ -127,9 +125,7 @@ func New(cfg Config) (*Controller, error) {
 		return nil, fmt.Errorf("deleter: %w", err)
 	}
 
-	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
-		driver.OnReconnect(c.queue.DriverReconnected)
-	}
+	cfg.Driver.OnReconnect(c.queue.DriverReconnected)
 	c.provisioner.OnOperationChange(c.queueWaitingFor)
 	c.deletions.OnAwaited(c.queue.Add)
 	return c, nil

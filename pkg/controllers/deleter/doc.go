@@ -42,6 +42,6 @@
 // # Supporting files
 //
 // config.go and controller.go set up the Controller, state.go remembers how far each deletion has
-// come, and metrics.go counts. provisioner.go has what the deleter asks of the controller that
-// creates volumes. Package internal/protector maintains the finalizer and the delete delay of PVs.
+// come, and metrics.go counts. Package internal/protector maintains the finalizer and the delete delay
+// of PVs.
 package deleter

@@ -106,7 +106,7 @@ func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.C
 // server is asked whether the PVC still exists, and lag.go waits until the cache agrees.
 type cachedObjects struct {
 	guard.Objects
-	provisioner provisioner
+	provisioner Provisioner
 	ownClaim    types.UID
 }
 

@@ -1,7 +1,6 @@
 package deleter
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -32,7 +31,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
@@ -45,7 +43,7 @@ const driverName = "driver.example.com"
 var pvResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
 
 // world has a Controller with real caches and a fake API server. It is also the driver,
-// which lacks PUBLISH_UNPUBLISH_VOLUME, and the Creations.
+// which lacks PUBLISH_UNPUBLISH_VOLUME, and the Provisioner.
 type world struct {
 	*testing.T
 	client *fakeapi.Server
@@ -61,8 +59,6 @@ type world struct {
 	recorded atomic.Bool
 	// recordsTake is how long after the start the operations of earlier processes are known.
 	recordsTake time.Duration
-	// creations, if set before start, takes the place of the world as the Creations.
-	creations Creations
 	// pvHandlerLag, if set before start, is how long each event of a PersistentVolume takes from the cache to the Controller.
 	pvHandlerLag time.Duration
 	// logger, if set before start, gets the log.
@@ -197,7 +193,7 @@ func (w *world) start() {
 		w.configure(&setup)
 	}
 	c, err := New(Config{
-		Parts: setup.Parts(), Informers: laggingHandlers{w.informers, w.pvHandlerLag, w.link != nil}, Driver: w, Creations: cmp.Or[Creations](w.creations, w), Workers: 10,
+		Parts: setup.Parts(), Informers: laggingHandlers{w.informers, w.pvHandlerLag, w.link != nil}, Driver: w, Provisioner: w, Workers: 10,
 		Pod: &corev1.ObjectReference{Name: "sidecar"},
 	})
 	w.check(err)
@@ -253,18 +249,10 @@ func (w *world) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	return w.answer(request.GetVolumeId())
 }
 
-func (*world) PVExists(context.Context, *corev1.PersistentVolume) {}
-func (*world) UnsavedPV(string, types.UID) string                 { return "" }
-func (w *world) OperationEnded(types.UID) bool                    { return !w.recorded.Load() }
-func (w *world) OnOperationChange(f func(types.UID))              { w.operationChanged = f }
+func (*world) OnReconnect(func()) {}
 
-// The world offers all that the provisioner does, so the Controller takes the paths of production.
-var _ interface {
-	Operations
-	optional.CloneOperations
-	optional.Rebinder
-} = (*world)(nil)
-
+func (*world) PVExists(context.Context, *corev1.PersistentVolume)                   {}
+func (w *world) OnOperationChange(f func(types.UID))                                { w.operationChanged = f }
 func (*world) UpcomingVolumes(provisioning.Volume, types.UID) []provisioning.Volume { return nil }
 func (w *world) VolumeEnded(types.UID, string) bool                                 { return !w.recorded.Load() }
 func (*world) Retain(*corev1.PersistentVolume) error                                { return nil }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // component is the controller's name in the metric of panics.
@@ -39,6 +40,10 @@ type Cache interface {
 	OnPV(cluster.Handler[*corev1.PersistentVolume]) (synced func() bool, err error)
 	// AttachmentsOf returns the VolumeAttachments of a PersistentVolume, if they are watched.
 	AttachmentsOf(pvName string) []*storagev1.VolumeAttachment
+	// Class returns a StorageClass, or nil if there is none.
+	Class(name string) *storagev1.StorageClass
+	// ClaimsAskingFor returns the unbound claims that name the PersistentVolume in volumeName.
+	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
 }
 
 // releasedPV is a PersistentVolume that is to be deleted. Only the sidecars on the nodes that its node
@@ -56,6 +61,8 @@ type Config struct {
 	// Client reads Nodes and CSINodes, and reads and writes claims and PersistentVolumes. It needs
 	// a rate limiter of its own, so that the cleanup of many nodes does not delay provisioning.
 	Client kubernetes.Interface
+	// Clock is the API server's clock, by which delete delays are counted.
+	Clock *serverclock.Clock
 	// Recorder writes events on claims and PersistentVolumes.
 	Recorder record.EventRecorder
 	// Driver is the name of the CSI driver.
@@ -72,8 +79,7 @@ type Config struct {
 	// VolumeGrace is how long a node must have been gone before its PersistentVolumes are deleted.
 	// It defaults to five minutes.
 	VolumeGrace time.Duration
-	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay is
-	// over. A StorageClass can set the delay only if Cache has the Class method of *cluster.Informers.
+	// DeleteDelay is the optional --delete-delay. A PersistentVolume is left alone until its delay is over.
 	DeleteDelay time.Duration
 }
 
@@ -96,8 +102,8 @@ type Controller struct {
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
-	if cfg.Cache == nil || cfg.Client == nil || cfg.Recorder == nil || cfg.Driver == "" {
-		return nil, errors.New("nodecleanup: Cache, Client, Recorder and Driver are required")
+	if cfg.Cache == nil || cfg.Client == nil || cfg.Clock == nil || cfg.Recorder == nil || cfg.Driver == "" {
+		return nil, errors.New("nodecleanup: Cache, Client, Clock, Recorder and Driver are required")
 	}
 	if d := min(cfg.Interval, cfg.ClaimGrace, cfg.VolumeGrace); d < 0 {
 		return nil, fmt.Errorf("nodecleanup: the duration %s is below zero", d)

@@ -18,6 +18,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -421,10 +422,11 @@ func TestRunStartsAgain(t *testing.T) {
 
 func TestNewChecksItsConfig(t *testing.T) {
 	t.Parallel()
-	good := Config{Cache: &scene{}, Client: fakeapi.New(), Recorder: record.NewFakeRecorder(1), Driver: testDriver}
+	good := Config{Cache: &scene{}, Client: fakeapi.New(), Clock: &serverclock.Clock{}, Recorder: record.NewFakeRecorder(1), Driver: testDriver}
 	for name, edit := range map[string]func(*Config){
 		"no cache":         func(c *Config) { c.Cache = nil },
 		"no client":        func(c *Config) { c.Client = nil },
+		"no clock":         func(c *Config) { c.Clock = nil },
 		"no recorder":      func(c *Config) { c.Recorder = nil },
 		"no driver":        func(c *Config) { c.Driver = "" },
 		"a negative pause": func(c *Config) { c.Interval = -1 },

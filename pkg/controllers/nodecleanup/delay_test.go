@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -25,6 +26,23 @@ func TestVolumeIsLeftAloneDuringItsDeleteDelay(t *testing.T) {
 			s.Error("the PersistentVolume stays after its delay")
 		}
 	}, pv)
+}
+
+func TestVolumeIsLeftAloneDuringTheDeleteDelayOfItsClass(t *testing.T) {
+	class := &storagev1.StorageClass{Name: "delayed", Provisioner: testDriver}
+	metav1.SetMetaDataAnnotation(&class.ObjectMeta, wellknown.AnnDeleteDelay, "1h")
+	pv := leftover(1, "gone")
+	pv.Spec.StorageClassName = class.Name
+	inScene(t, func(s *scene) {
+		s.pass(59 * time.Minute)
+		if !s.hasPV(pv.Name) {
+			s.Error("the PersistentVolume was removed during the delay of its class")
+		}
+		s.pass(2*time.Minute + defaultVolumeGrace)
+		if s.hasPV(pv.Name) {
+			s.Error("the PersistentVolume stays after the delay")
+		}
+	}, class, pv)
 }
 
 func TestClockThatIsAheadDoesNotEndTheDelay(t *testing.T) {

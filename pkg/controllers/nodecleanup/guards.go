@@ -6,14 +6,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -21,44 +18,22 @@ import (
 // apply to the PVs of lost nodes, such as the delete delay and the absence of VolumeAttachments. This
 // file runs those checks.
 
-// classCache is a Cache that has StorageClasses.
-type classCache interface {
-	Cache
-	Class(name string) *storagev1.StorageClass
-}
-
-// claimCache is a Cache that finds the claims which ask for a volume by name.
-type claimCache interface {
-	ClaimsAskingFor(pvName string) []*corev1.PersistentVolumeClaim
-}
-
-// judge finds these methods by type assertions, which would fail silently if a signature changed.
-var (
-	_ classCache = (*cluster.Informers)(nil)
-	_ claimCache = (*cluster.Informers)(nil)
-)
-
 // judge asks the guards whether the PersistentVolume may be removed. claim is the PVC that its
 // claimRef names, and is nil if that doesn't exist or wasn't read.
 func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeClaim) guard.Verdict {
 	volume := provisioning.Volume{Name: released.pv.Name, PV: released.pv, Claim: guard.ClaimOf(released.pv)}
-	if classes, ok := c.cfg.Cache.(classCache); ok {
-		volume.Class = classes.Class(storagehelpers.GetPersistentVolumeClass(released.pv))
-	}
+	volume.Class = c.cfg.Cache.Class(storagehelpers.GetPersistentVolumeClass(released.pv))
 
 	objects := guard.Objects{
 		Settings:      provisioning.Settings{Driver: c.cfg.Driver, InTree: c.cfg.InTree, DeleteDelay: c.cfg.DeleteDelay},
 		Claim:         func(_, _ string) *corev1.PersistentVolumeClaim { return claim },
-		Asking:        func(string) []*corev1.PersistentVolumeClaim { return nil },
+		Asking:        c.cfg.Cache.ClaimsAskingFor,
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
 		// Complete adds the delete delay, and the extra wait that makes up for a fast local clock.
 		Complete: func(f *guard.Facts) {
 			f.Delay = f.Settings.DeletionDelay(released.pv, volume.Class, released.seen)
-			f.Postponement = serverclock.Of(c.cfg.Client).Postponement(released.pv, released.seen, f.Now)
+			f.Postponement = c.cfg.Clock.Postponement(released.pv, released.seen, f.Now)
 		},
-	}
-	if claims, ok := c.cfg.Cache.(claimCache); ok {
-		objects.Asking = claims.ClaimsAskingFor
 	}
 	return objects.JudgeCleanup(volume, time.Now())
 }

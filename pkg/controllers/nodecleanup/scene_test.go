@@ -87,6 +87,12 @@ func (s *scene) AttachmentsOf(string) []*storagev1.VolumeAttachment {
 	return s.attached
 }
 
+func (s *scene) Class(name string) *storagev1.StorageClass {
+	object, _ := s.client.Tracker().Get(storagev1.SchemeGroupVersion.WithResource("storageclasses"), "", name) // It fails only if there is none.
+	class, _ := object.(*storagev1.StorageClass)
+	return class
+}
+
 // inScene runs test with a controller that works, in a cluster of these objects.
 func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 	t.Helper()
@@ -96,8 +102,7 @@ func inScene(t *testing.T, test func(s *scene), objects ...runtime.Object) {
 		s.logger = ktesting.NewLogger(t, ktesting.NewConfig(ktesting.BufferLogs(true), ktesting.Verbosity(2)))
 		s.client.PrependReactor("*", "*", s.reactTo)
 		var err error
-		client := serverclock.Client{Interface: s.client, Clock: &s.clock}
-		s.c, err = New(Config{Cache: s, Client: client, Recorder: s.recorder, Driver: testDriver})
+		s.c, err = New(Config{Cache: s, Client: s.client, Clock: &s.clock, Recorder: s.recorder, Driver: testDriver})
 		if err != nil {
 			t.Fatal(err)
 		}

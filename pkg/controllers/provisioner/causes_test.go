@@ -19,10 +19,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // lateCluster lacks a topology, a ReferenceGrant and the contents of snapshots until it is ready.
-type lateCluster struct{ ready atomic.Bool }
+type lateCluster struct {
+	kit.UnknownNodes
+	ready atomic.Bool
+}
 
 func (c *lateCluster) CanRequire(topology.Request) bool { return c.ready.Load() }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 var (
@@ -37,7 +38,10 @@ func always(a answer) []answer { return slices.Repeat([]answer{a}, 20000) }
 
 // zones is a Topologies in which each node is a zone of its own. That of localNode has the name of the node. After
 // relabeled, each node is in the zone of node b.
-type zones struct{ gone, relabeled atomic.Bool }
+type zones struct {
+	kit.UnknownNodes
+	gone, relabeled atomic.Bool
+}
 
 const localNode = "local"
 

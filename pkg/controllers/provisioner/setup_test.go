@@ -45,7 +45,7 @@ func build(s setup, api *apiServer) (*Controller, *deleter.Controller, error) {
 	if s.QuietEvents {
 		parts.Events.DropRepeated(c.Progress)
 	}
-	d, err := deleter.New(deleter.Config{Parts: parts, Informers: api, Driver: s.Driver, Creations: c, Workers: s.DeleteWorkers})
+	d, err := deleter.New(deleter.Config{Parts: parts, Informers: api, Driver: s.Driver, Provisioner: c, Workers: s.DeleteWorkers})
 	return c, d, err
 }
 

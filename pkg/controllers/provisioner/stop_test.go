@@ -22,6 +22,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 const drainTime = 20 * time.Second
@@ -458,14 +459,14 @@ func TestStopEndsWithoutDelay(t *testing.T) {
 
 // lateDriver is a driver whose calls return a second after their context is canceled.
 type lateDriver struct {
-	VolumeDriver
+	kit.Driver
 	running atomic.Int64
 }
 
 func (d *lateDriver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error) {
 	d.running.Add(1)
 	defer d.running.Add(-1)
-	answer, err := d.VolumeDriver.CreateVolume(ctx, req)
+	answer, err := d.Driver.CreateVolume(ctx, req)
 	if ctx.Err() != nil {
 		time.Sleep(time.Second)
 	}
@@ -476,7 +477,7 @@ func TestNoCallAfterStop(t *testing.T) {
 	late := &lateDriver{}
 	inWorld(t, func(cfg *setup) {
 		cfg.Operations = nil
-		late.VolumeDriver, cfg.Driver = cfg.Driver, late
+		late.Driver, cfg.Driver = cfg.Driver, late
 	}, func(t *testing.T, w *world) {
 		w.driver.answers(noAnswer, endless)
 		w.claim("c")
@@ -656,6 +657,7 @@ func TestLostLeaderLease(t *testing.T) {
 
 // silent is an API server, or a watch of nodes, that answers no request before it is canceled.
 type silent struct {
+	kit.UnknownNodes
 	kubernetes.Interface
 	corev1client.CoreV1Interface
 	corev1client.SecretInterface

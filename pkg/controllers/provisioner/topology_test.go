@@ -16,10 +16,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
+	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 
 // nodeGone is a Topologies for which the selected node does not exist.
-type nodeGone struct{ asked []topology.Request }
+type nodeGone struct {
+	kit.UnknownNodes
+	asked []topology.Request
+}
 
 func (n *nodeGone) Require(_ context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
 	n.asked = append(n.asked, r)
@@ -72,7 +76,9 @@ func TestReducedTopologyIsComputedAgain(t *testing.T) {
 }
 
 // withoutNodes is a Topologies for a cluster without nodes.
-type withoutNodes struct{}
+type withoutNodes struct {
+	kit.UnknownNodes
+}
 
 func (withoutNodes) Require(_ context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
 	return topology.Require(r, topology.Facts{})

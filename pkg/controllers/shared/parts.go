@@ -47,7 +47,7 @@ type Parts struct {
 	// RetryMax is the longest delay of the backoff (--retry-interval-max).
 	RetryMax time.Duration
 
-	// Observer is notified of created and deleted volumes. The default does nothing.
+	// Observer is notified of created and deleted volumes.
 	Observer Observer
 	// Tracer is optional, and creates a span for each attempt.
 	Tracer *trace.Tracer
@@ -56,7 +56,7 @@ type Parts struct {
 	// Gate is optional, and blocks the workers while the driver is disconnected; see loop.Config.
 	Gate func(ctx context.Context) error
 	// WithMigrated returns the context for a call to the driver. migrated is true for a volume of
-	// an in-tree plugin that was migrated to CSI. The default returns ctx itself.
+	// an in-tree plugin that was migrated to CSI.
 	WithMigrated func(ctx context.Context, migrated bool) context.Context
 }
 
@@ -70,29 +70,33 @@ type Observer interface {
 	CreateFailed(class string)
 }
 
-type noObserver struct{}
+// NoObserver is an Observer that does nothing.
+type NoObserver struct{}
 
-func (noObserver) VolumeCreated(string, *corev1.VolumeNodeAffinity) {}
-func (noObserver) VolumeDeleted(string, *corev1.VolumeNodeAffinity) {}
-func (noObserver) CreateFailed(string)                              {}
+// VolumeCreated implements Observer.
+func (NoObserver) VolumeCreated(string, *corev1.VolumeNodeAffinity) {}
 
-// New returns Parts with defaults for the optional fields. All arguments are required.
+// VolumeDeleted implements Observer.
+func (NoObserver) VolumeDeleted(string, *corev1.VolumeNodeAffinity) {}
+
+// CreateFailed implements Observer.
+func (NoObserver) CreateFailed(string) {}
+
+// New returns Parts without Observer and WithMigrated, which the caller must set. All arguments are required.
 func New(
 	reader *lookup.Reader, recorder *events.Recorder, background kubernetes.Interface, retryStart, retryMax time.Duration,
 ) *Parts {
 	access := cluster.NewAccess(background, cluster.PVResource(), metav1.NamespaceAll)
 	return &Parts{
-		Reader:       reader,
-		Events:       recorder,
-		Background:   background,
-		PVAccess:     access,
-		Finalizers:   cluster.NewPVFinalizers(access),
-		Locks:        &loop.Locks{},
-		Deletions:    &deletions.Tracker{},
-		RetryStart:   retryStart,
-		RetryMax:     retryMax,
-		Observer:     noObserver{},
-		WithMigrated: func(ctx context.Context, _ bool) context.Context { return ctx },
+		Reader:     reader,
+		Events:     recorder,
+		Background: background,
+		PVAccess:   access,
+		Finalizers: cluster.NewPVFinalizers(access),
+		Locks:      &loop.Locks{},
+		Deletions:  &deletions.Tracker{},
+		RetryStart: retryStart,
+		RetryMax:   retryMax,
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
@@ -41,26 +40,6 @@ func ForSidecar(
 	return newCaches(ctx, o, clients, identity, o.Node.Enabled)
 }
 
-// scopedClient carries a scope to cluster.NewInformers, whose caches then store only the objects
-// that one node needs.
-type scopedClient struct {
-	kubernetes.Interface
-	scope *nodecache.Scope
-}
-
-// NodeScope implements nodecache.Scoped.
-func (c scopedClient) NodeScope() *nodecache.Scope { return c.scope }
-
-// scopedCache carries the scope to the readers of the caches. The scope tells them that an object
-// may exist even if the cache lacks it.
-type scopedCache struct {
-	*cluster.Informers
-	scope *nodecache.Scope
-}
-
-// NodeScope implements nodecache.Scoped.
-func (c scopedCache) NodeScope() *nodecache.Scope { return c.scope }
-
 //nolint:contextcheck // Indexers take no context.
 func newCaches(
 	ctx context.Context, o *options.Options, clients *cluster.Clients, identity driver.Identity, forOneNode bool,
@@ -73,9 +52,9 @@ func newCaches(
 	if settings.InTree != "" {
 		translator = options.NewTranslator(klog.FromContext(ctx))
 	}
-	var scope *nodecache.Scope
+	cfg := informersConfig(o, clients, settings, translator)
 	if forOneNode {
-		scope = newScope(klog.FromContext(ctx), o, provisioning.Instance{
+		cfg.Scope = newScope(klog.FromContext(ctx), o, provisioning.Instance{
 			Settings:   settings,
 			Translator: translator,
 			Node:       o.NodeName(),
@@ -83,7 +62,7 @@ func newCaches(
 		})
 	}
 
-	informers, readerCache, err := newInformers(informersConfig(o, clients, settings, translator), scope)
+	informers, err := cluster.NewInformers(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +88,8 @@ func newCaches(
 		DeletionClient:   clients.Deletion,
 		BeforeSaveClient: clients.BeforeSave,
 		Snapshots:        clients.Snapshot,
-		Cache:            readerCache,
+		Cache:            informers,
+		Scope:            cfg.Scope,
 		Settings:         settings,
 		Clock:            clients.Clock,
 		Secrets:          secretcache.New(o.Connection.SecretCacheTTL, o.Connection.SecretCacheMaxEntries),
@@ -132,18 +112,6 @@ func newScope(logger klog.Logger, o *options.Options, instance provisioning.Inst
 		scope.SelectPVs(logger, o.Node.Cleanup)
 	}
 	return scope
-}
-
-// newInformers returns the informers, and the same informers as the cache of a lookup.Reader. If
-// scope is nil, they store the objects of the whole cluster.
-func newInformers(cfg cluster.InformersConfig, scope *nodecache.Scope) (*cluster.Informers, lookup.Cache, error) {
-	if scope == nil {
-		informers, err := cluster.NewInformers(cfg)
-		return informers, informers, err
-	}
-	cfg.Client = scopedClient{cfg.Client, scope}
-	informers, err := cluster.NewInformers(cfg)
-	return informers, scopedCache{informers, scope}, err
 }
 
 func informersConfig(

@@ -28,8 +28,8 @@ func TestEachInputReachesTheInformers(t *testing.T) {
 		cmp.Comparer(func(a, b cluster.GrantsClient) bool { return a == b }),
 	}
 
-	// Resync keeps its default, and the next test covers Handle.
-	covered := sets.New("Resync", "Handle")
+	// Resync keeps its default, the next test covers Handle, and the wiring test sees the effect of Scope.
+	covered := sets.New("Resync", "Handle", "Scope")
 	inputs := []string{"node", "elected", "attaches", "grants", "last applied", "no streaming"}
 	for combination := range 1 << len(inputs) {
 		on := map[string]bool{}
@@ -101,7 +101,7 @@ func TestOnlyASidecarLimitsItsCachesToItsNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, isScoped := c.Reader.Cache.(scopedCache); isScoped {
+	if c.Reader.Scope != nil {
 		t.Error("the caches have only the objects of one node")
 	}
 }

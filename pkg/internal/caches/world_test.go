@@ -100,8 +100,8 @@ func (w *world) start(node string, filtered bool) view {
 }
 
 func (w *world) startWith(node string, cfg cluster.InformersConfig, scope *nodecache.Scope) view {
-	cfg.Client, cfg.Driver = w.client, ownDriver
-	informers, cache, err := newInformers(cfg, scope)
+	cfg.Client, cfg.Driver, cfg.Scope = w.client, ownDriver, scope
+	informers, err := cluster.NewInformers(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -118,7 +118,7 @@ func (w *world) startWith(node string, cfg cluster.InformersConfig, scope *nodec
 	}
 	synctest.Wait()
 	return view{informers: informers, Reader: &lookup.Reader{
-		Client: w.client, Cache: cache, Settings: w.settings, Topologies: nodeTopologies{}, Node: node, NodeTopology: topologyOf(node),
+		Client: w.client, Cache: informers, Scope: scope, Settings: w.settings, Topologies: nodeTopologies{}, Node: node, NodeTopology: topologyOf(node),
 	}}
 }
 

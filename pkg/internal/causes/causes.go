@@ -21,7 +21,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
 // readTimeout keeps a request that hangs from blocking the polls of other objects.
@@ -42,13 +41,6 @@ type Config struct {
 	FailingSince func(claim types.UID) time.Time
 	// Wake adds a claim to the provisioner's workqueue.
 	Wake func(claim types.UID)
-}
-
-// CachedTopologies is a lookup.Topologies that can tell from its caches whether a topology
-// requirement can be computed. With any other implementation, a claim that waits for the topology
-// of a node is retried only after its backoff.
-type CachedTopologies interface {
-	CanRequire(r topology.Request) bool
 }
 
 // Waker polls the objects that failed claims are waiting for, such as a snapshot that isn't ready,
@@ -120,8 +112,8 @@ func (w *Waker) Observe(facts provisioning.Facts, err error) {
 // The following await methods don't block. Each registers a condition with a poller.
 
 func (w *Waker) awaitTopology(facts provisioning.Facts) {
-	topologies, ok := w.cfg.Reader.Topologies.(CachedTopologies)
-	if !ok {
+	topologies := w.cfg.Reader.Topologies
+	if topologies == nil {
 		return
 	}
 	request := w.cfg.Reader.Settings.TopologyRequest(facts.Claim, facts.Translated,

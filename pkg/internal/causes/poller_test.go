@@ -84,5 +84,3 @@ func TestClaimsThatAreGoneAreForgotten(t *testing.T) {
 		}
 	})
 }
-
-// The Waker finds this method by a type assertion.

@@ -1,7 +1,6 @@
 package driveraway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +16,7 @@ import (
 
 const (
 	// MaxLimit is the longest time that claims wait for a disconnected CSI driver before they get
-	// an event. It is the default of Config.Limit, and callers should not set more. Most restarts
+	// an event. Callers should not set Config.Limit to more. Most restarts
 	// of a driver take less time.
 	MaxLimit = 30 * time.Second
 	// maxLeadTime is the most by which the events precede Config.Limit. A leader that has lost its
@@ -28,7 +27,7 @@ const (
 	eventReason = "DriverNotConnected"
 )
 
-// Config describes a Controller. All fields except Pod and Limit are required.
+// Config describes a Controller. All fields except Pod are required.
 type Config struct {
 	// Driver is the name of the CSI driver.
 	Driver string
@@ -41,7 +40,7 @@ type Config struct {
 	Recorder record.EventRecorder
 	// Pod is the sidecar's pod, or nil. It gets an event with the count if more than maxClaims wait.
 	Pod *corev1.ObjectReference
-	// Limit is how soon after a disconnection the events must be recorded. It defaults to MaxLimit.
+	// Limit is how soon after a disconnection the events must be recorded.
 	Limit time.Duration
 }
 
@@ -54,10 +53,9 @@ type Controller struct {
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
-	if cfg.Driver == "" || cfg.Away == nil || cfg.Waiting == nil || cfg.Recorder == nil {
-		return nil, errors.New("driveraway: Driver, Away, Waiting and Recorder are required")
+	if cfg.Driver == "" || cfg.Away == nil || cfg.Waiting == nil || cfg.Recorder == nil || cfg.Limit <= 0 {
+		return nil, errors.New("driveraway: Driver, Away, Waiting, Recorder and Limit are required")
 	}
-	cfg.Limit = cmp.Or(cfg.Limit, MaxLimit)
 	return &Controller{cfg: cfg}, nil
 }
 

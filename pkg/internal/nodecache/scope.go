@@ -47,19 +47,6 @@ type Caches struct {
 // NewScope returns the scope of an instance in node deployment.
 func NewScope(instance provisioning.Instance) *Scope { return &Scope{instance: instance} }
 
-// Scoped is implemented by the client that filtered informers are built with, and by the cache that
-// reads from those informers. The released APIs of the packages cluster and lookup have no parameter
-// for a Scope, so these packages get it with a type assertion.
-type Scoped interface{ NodeScope() *Scope }
-
-// Of returns the scope of a client or cache, or nil if it stands for the whole cluster.
-func Of(clientOrCache any) *Scope {
-	if scoped, ok := clientOrCache.(Scoped); ok {
-		return scoped.NodeScope()
-	}
-	return nil
-}
-
 // Attach connects the scope to the caches that it filters. It must be called before they run.
 func (s *Scope) Attach(caches Caches) { s.caches = caches }
 

@@ -2,12 +2,15 @@
 package kit
 
 import (
+	"cmp"
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	snapshotclient "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
@@ -17,6 +20,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
 )
 
@@ -34,6 +38,8 @@ type Setup struct {
 	Node                     *Node
 	// DeletionClient is for the reads that confirm a deletion. Default: Client.
 	DeletionClient kubernetes.Interface
+	// ClockSkew is how far the local clock is ahead of the API server's.
+	ClockSkew time.Duration
 	// Observer is nil for none.
 	Observer shared.Observer
 	// Recorder gets all events.
@@ -56,7 +62,22 @@ type Setup struct {
 type Driver interface {
 	CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error)
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
+	OnReconnect(f func())
 }
+
+// UnknownNodes is for a fake lookup.Topologies to embed, which adds Require. It rules no node out.
+type UnknownNodes struct{}
+
+// CanRequire implements lookup.Topologies.
+func (UnknownNodes) CanRequire(topology.Request) bool { return false }
+
+// Reaches implements lookup.Topologies.
+func (UnknownNodes) Reaches(context.Context, string, *corev1.VolumeNodeAffinity) (bool, error) {
+	return true, nil
+}
+
+// Unreachable implements lookup.Topologies.
+func (UnknownNodes) Unreachable([]*csi.Topology) bool { return false }
 
 // Node makes the process the instance of one node.
 type Node struct {
@@ -74,6 +95,11 @@ func (s Setup) Parts() *shared.Parts {
 		Client: s.Client, Snapshots: s.Snapshots, Cache: s.Cache, Settings: s.Settings, Topologies: s.Topologies, Translator: s.Translator, VACEnabled: s.VACEnabled,
 		DeletionClient: s.DeletionClient,
 	}
+	reader.Clock = zero(reader.Clock)
+	if s.ClockSkew != 0 {
+		date := time.Now().Add(-s.ClockSkew).UTC().Format(http.TimeFormat)
+		reader.Clock.Observe(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"Date": {date}}})
+	}
 	if s.Node != nil {
 		reader.Node, reader.NodeTopology = s.Node.Name, s.Node.Topology
 	}
@@ -83,11 +109,12 @@ func (s Setup) Parts() *shared.Parts {
 	}
 	parts := shared.New(reader, events.NewRecorder(s.Recorder, s.Recorder), background, s.RetryStart, s.RetryMax)
 	parts.Tracer, parts.Registerer, parts.Gate = s.Tracer, s.Registerer, s.Gate
-	if s.Observer != nil {
-		parts.Observer = s.Observer
-	}
+	parts.Observer = cmp.Or[shared.Observer](s.Observer, shared.NoObserver{})
+	parts.WithMigrated = func(ctx context.Context, _ bool) context.Context { return ctx }
 	return parts
 }
+
+func zero[T any](*T) *T { return new(T) }
 
 // Ownership returns the part that decides which claims the node serves. s.Node must not be nil.
 func (s Setup) Ownership(parts *shared.Parts) *nodedeployment.Ownership {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -51,7 +50,7 @@ func (p *Protector) IsInDelay(pv *corev1.PersistentVolume) bool {
 
 // postponement returns how much later the waits of pv end if our clock is ahead of the API server's.
 func (p *Protector) postponement(pv *corev1.PersistentVolume, now time.Time) time.Duration {
-	return serverclock.Of(p.client).Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
+	return p.reader.Clock.Postponement(pv, cmp.Or(p.states.get(pv.UID).releaseSeen, now), now)
 }
 
 // correctedNow returns the current time, set back if the local clock is ahead of the API server's.

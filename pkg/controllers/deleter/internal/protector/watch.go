@@ -7,7 +7,6 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -31,13 +30,8 @@ func (p *Protector) OnPV(oldPV, newPV *corev1.PersistentVolume) {
 // ReviewClasses does the work of OnClass for all cached classes that have a delay, with a single
 // scan of the PVs. It returns those classes by name, and must be called before OnClass.
 func (p *Protector) ReviewClasses() map[string]*storagev1.StorageClass {
-	lister, ok := p.cache.(classLister)
-	if !ok {
-		return nil
-	}
-
 	classes := map[string]*storagev1.StorageClass{}
-	for _, class := range lister.Classes() {
+	for _, class := range p.cache.Classes() {
 		if _, hasDelay := delay.OfClass(class); hasDelay {
 			p.history.add(class)
 			classes[class.Name] = class
@@ -56,11 +50,10 @@ func (p *Protector) OnClass(class *storagev1.StorageClass) {
 // reviewPVsOf calls review for this driver's PVs of the classes. isCorrection reports that a valid
 // delay has just replaced another value on the class.
 func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCorrection bool) {
-	finder, ok := p.cache.(pvFinder)
-	if !ok || len(classes) == 0 {
+	if len(classes) == 0 {
 		return
 	}
-	eachPV(finder, func(pv *corev1.PersistentVolume) {
+	p.eachPV(func(pv *corev1.PersistentVolume) {
 		class := classes[storagehelpers.GetPersistentVolumeClass(pv)]
 		if class == nil || !p.settings.OursPV(pv) {
 			return
@@ -104,26 +97,10 @@ func (p *Protector) RetryDenied() {
 	}
 }
 
-// pvFinder is a cache that can iterate over its PersistentVolumes.
-type pvFinder interface {
-	FindPVs(match func(*corev1.PersistentVolume) bool) []*corev1.PersistentVolume
-}
-
-// classLister is a cache that can list its StorageClasses.
-type classLister interface {
-	Classes() []*storagev1.StorageClass
-}
-
-// Both interfaces are found by type assertions. These checks keep the assertions from failing silently.
-var (
-	_ pvFinder    = (*cluster.Informers)(nil)
-	_ classLister = (*cluster.Informers)(nil)
-)
-
 // eachPV visits the PersistentVolumes one at a time. The cache stores them compactly, so a slice of
 // all those of a large class would take more memory than the cache itself.
-func eachPV(pvs pvFinder, visit func(*corev1.PersistentVolume)) {
-	pvs.FindPVs(func(pv *corev1.PersistentVolume) bool {
+func (p *Protector) eachPV(visit func(*corev1.PersistentVolume)) {
+	p.cache.FindPVs(func(pv *corev1.PersistentVolume) bool {
 		visit(pv)
 		return false // FindPVs collects nothing.
 	})
