@@ -399,7 +399,7 @@ func TestRunStartsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{T: t, client: fakeapi.New(waiting(1, "lost")), recorder: record.NewFakeRecorder(10)}
 		var err error
-		if s.c, err = New(Config{Cache: s, Client: s.client, Recorder: s.recorder, Driver: testDriver}); err != nil {
+		if s.c, err = New(Config{Cache: s, Client: s.client, Clock: &serverclock.Clock{}, Recorder: s.recorder, Driver: testDriver}); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {

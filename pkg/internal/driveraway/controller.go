@@ -1,6 +1,7 @@
 package driveraway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 
 const (
 	// MaxLimit is the longest time that claims wait for a disconnected CSI driver before they get
-	// an event. Callers should not set Config.Limit to more. Most restarts
+	// an event. It is the default of Config.Limit, and callers should not set more. Most restarts
 	// of a driver take less time.
 	MaxLimit = 30 * time.Second
 	// maxLeadTime is the most by which the events precede Config.Limit. A leader that has lost its
@@ -27,7 +28,7 @@ const (
 	eventReason = "DriverNotConnected"
 )
 
-// Config describes a Controller. All fields except Pod are required.
+// Config describes a Controller. All fields except Pod and Limit are required.
 type Config struct {
 	// Driver is the name of the CSI driver.
 	Driver string
@@ -40,7 +41,7 @@ type Config struct {
 	Recorder record.EventRecorder
 	// Pod is the sidecar's pod, or nil. It gets an event with the count if more than maxClaims wait.
 	Pod *corev1.ObjectReference
-	// Limit is how soon after a disconnection the events must be recorded.
+	// Limit is how soon after a disconnection the events must be recorded. It defaults to MaxLimit.
 	Limit time.Duration
 }
 
@@ -53,9 +54,10 @@ type Controller struct {
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
-	if cfg.Driver == "" || cfg.Away == nil || cfg.Waiting == nil || cfg.Recorder == nil || cfg.Limit <= 0 {
-		return nil, errors.New("driveraway: Driver, Away, Waiting, Recorder and Limit are required")
+	if cfg.Driver == "" || cfg.Away == nil || cfg.Waiting == nil || cfg.Recorder == nil {
+		return nil, errors.New("driveraway: Driver, Away, Waiting and Recorder are required")
 	}
+	cfg.Limit = cmp.Or(cfg.Limit, MaxLimit)
 	return &Controller{cfg: cfg}, nil
 }
 

@@ -58,7 +58,6 @@ func TestEvents(t *testing.T) {
 		w := &world{claims: 102}
 		events := record.NewFakeRecorder(1000)
 		c, err := driveraway.New(driveraway.Config{
-			Limit:  driveraway.MaxLimit,
 			Driver: "d", Away: w.away, Waiting: w.waiting, Recorder: events, Pod: &corev1.ObjectReference{Kind: "Pod", Name: "p"},
 		})
 		if err != nil {
