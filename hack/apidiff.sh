@@ -56,11 +56,14 @@ if [[ -n $incompatible ]]; then
   status=1
 fi
 
-stored=('pkg/*/testdata/*.json' pkg/internal/directory/testdata)
-rewritten=$(git diff --name-only --find-renames=100% --diff-filter=MD "$baseline" -- "${stored[@]}")
-if [[ -n $rewritten ]]; then
-  echo "$rewritten"
-  echo "clusters still hold this format: run 'git checkout ${baseline:0:7} -- FILE', and add a golden file for the new form"
-  status=1
-fi
+# Packages can move, so a golden file is recognized by its name and content, in any testdata directory.
+stored=$(git ls-tree -r "$baseline" -- pkg | grep -E '/testdata/.*\.json$|/directory/testdata/')
+while read -r _ _ blob file; do
+  candidates=$(find pkg -path "*/testdata/${file#*/testdata/}" -exec git hash-object {} +)
+  if [[ $candidates != *"$blob"* ]]; then
+    echo "${file##*/} was edited or removed, but clusters still hold its format"
+    echo "  restore it from 'git show ${baseline:0:7}:$file', and add a golden file for the new form"
+    status=1
+  fi
+done <<<"$stored"
 exit $status
