@@ -228,8 +228,8 @@ func TestCommandsAgreeOnWorkloadsWithoutElection(t *testing.T) {
 		t.Helper()
 		d := diagnose(t, s.Cluster)
 		expect(t, len(d.contradictions()) == 0, "no contradiction", d.contradictions())
-		check := d.checks[s.Namespace+"/crashed"]
-		expect(t, check.Driver == driver && check.says(preflight.Failed, "the sidecar is down"), "check to see the crash, with driver "+driver, check)
+		checked := d.checks[s.Namespace+"/crashed"]
+		expect(t, checked.Driver == driver && checked.says(preflight.Failed, "the sidecar is down"), "check to see the crash, with driver "+driver, checked)
 		for _, args := range [][]string{nil, {"--driver=" + s.Driver.Name()}} {
 			code, output := s.admin("status", args...)
 			expect(t, code == 1 && strings.HasPrefix(output, "Stuck: 1 sidecar.") && strings.Contains(output, "CrashLoopBackOff") &&

@@ -145,8 +145,8 @@ var situations = []struct {
 		m.reportContainers(pod, func(s *corev1.ContainerStatus) { s.Ready, s.State = s.Name != "shipper", runs.State })
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
-			check := d.checks[m.Namespace+"/logged"]
-			expect(t, d.driver(driver).Sidecar.State == "active" && !strings.Contains(fmt.Sprint(check), "shipper"), "an active sidecar, and no word of the shipper", d.driver(driver), check)
+			checked := d.checks[m.Namespace+"/logged"]
+			expect(t, d.driver(driver).Sidecar.State == "active" && !strings.Contains(fmt.Sprint(checked), "shipper"), "an active sidecar, and no word of the shipper", d.driver(driver), checked)
 		}
 	}},
 	{name: "the claim of a released volume is bound to another", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -307,9 +307,9 @@ var situations = []struct {
 		})
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
-			check := d.checks[m.Namespace+"/unsuited"]
-			expect(t, check.says(preflight.Warning, "only the first 24 characters"), "a warning about the template", check)
-			expect(t, check.says(preflight.Warning, "by-claim has a delete delay") && !check.says(preflight.Warning, "by-volume"), "a warning only for the class with a directory for each claim", check)
+			checked := d.checks[m.Namespace+"/unsuited"]
+			expect(t, checked.says(preflight.Warning, "only the first 24 characters"), "a warning about the template", checked)
+			expect(t, checked.says(preflight.Warning, "by-claim has a delete delay") && !checked.says(preflight.Warning, "by-volume"), "a warning only for the class with a directory for each claim", checked)
 		}
 	}},
 }

@@ -97,8 +97,8 @@ type checkedWorkload struct {
 
 // says reports whether a check with that result has the text.
 func (c checkedWorkload) says(result preflight.Result, text string) bool {
-	return slices.ContainsFunc(c.Checks, func(check preflight.Check) bool {
-		return check.Result == result && strings.Contains(check.Message, text)
+	return slices.ContainsFunc(c.Checks, func(finding preflight.Check) bool {
+		return finding.Result == result && strings.Contains(finding.Message, text)
 	})
 }
 
@@ -156,10 +156,10 @@ func (d *diagnosis) contradictions() (all []string) {
 	}
 	for _, driver := range d.status.Drivers {
 		for _, w := range driver.Sidecar.Workloads {
-			check, down := d.checks[w.Namespace+"/"+w.Name], driver.Sidecar.State == "down" || w.State == "down"
-			unless(check.Driver == driver.Name, "%v: status finds driver %q, check %q", w, driver.Name, check.Driver)
-			unless(down == (check.Works.Verdict == preflight.No) && down == (check.code == 1),
-				"%v: status says %s, check %s with exit code %d", w, driver.Sidecar.State, check.Works, check.code)
+			checked, down := d.checks[w.Namespace+"/"+w.Name], driver.Sidecar.State == "down" || w.State == "down"
+			unless(checked.Driver == driver.Name, "%v: status finds driver %q, check %q", w, driver.Name, checked.Driver)
+			unless(down == (checked.Works.Verdict == preflight.No) && down == (checked.code == 1),
+				"%v: status says %s, check %s with exit code %d", w, driver.Sidecar.State, checked.Works, checked.code)
 		}
 		open := 0
 		for _, op := range d.operations.Operations {

@@ -18,22 +18,22 @@ import (
 )
 
 // startLeader installs a workload, runs its sidecar, and returns when the confirmation of the manual passes.
-func (tc workloadCase) startLeader(t *testing.T) (s *environment, ws *manual.Workstation, check string) {
+func (tc workloadCase) startLeader(t *testing.T) (s *environment, ws *manual.Workstation, checkCommand string) {
 	t.Helper()
-	s, ws, check, template := tc.install(t)
+	s, ws, checkCommand, template := tc.install(t)
 	s.sidecar = sidecar.Start(t, s.containerOptions(s.createReadyPodOf(s.Namespace, template), 0))
 	await.Eventually(t, "the sidecar serves", func(context.Context) (bool, error) {
-		code, _ := ws.Try(check + " --serving")
+		code, _ := ws.Try(checkCommand + " --serving")
 		return code == 0, nil
 	})
-	return s, ws, check
+	return s, ws, checkCommand
 }
 
 // external-provisioner still runs for the same driver in another namespace.
 func TestCheckNamesTwoLeaders(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it runs the command many times")
-	s, ws, check := workloadCase{}.startLeader(t)
+	s, ws, checkCommand := workloadCase{}.startLeader(t)
 	old, _, _, template := workloadCase{pod: func(spec *corev1.PodSpec) { spec.Containers[0].Image = chartImage }}.install(t)
 	cluster.Create(t, s.Client.CoordinationV1().Leases(old.Namespace).Create, &coordinationv1.Lease{
 		Name: s.leaderLeaseName(),
@@ -41,7 +41,7 @@ func TestCheckNamesTwoLeaders(t *testing.T) {
 			HolderIdentity: &old.createReadyPodOf(old.Namespace, template).Name, LeaseDurationSeconds: new(int32(3600)), RenewTime: new(metav1.NowMicro()),
 		},
 	})
-	for _, command := range []string{check, check + " --serving", strings.Replace(check, s.Namespace, old.Namespace, 1)} {
+	for _, command := range []string{checkCommand, checkCommand + " --serving", strings.Replace(checkCommand, s.Namespace, old.Namespace, 1)} {
 		output := oneLine(ws.Check(command, preflight.No, preflight.No))
 		wantOutput(t, output, "Deployment "+s.Namespace+"/csi-provisioner holds")
 		wantOutput(t, output, "Deployment "+old.Namespace+"/csi-provisioner (external-provisioner) holds")
@@ -54,7 +54,7 @@ func TestCheckBeforeTheFirstClass(t *testing.T) {
 	for name, named := range map[string]bool{"the pod spec names the driver": true, "nothing names it": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s, ws, check := workloadCase{
+			s, ws, checkCommand := workloadCase{
 				prepare: func(s *environment) {
 					if err := s.Client.StorageV1().StorageClasses().Delete(t.Context(), s.className, metav1.DeleteOptions{}); err != nil {
 						t.Fatal(err)
@@ -67,7 +67,7 @@ func TestCheckBeforeTheFirstClass(t *testing.T) {
 				},
 			}.startLeader(t)
 			var report preflight.Report
-			if err := json.Unmarshal([]byte(ws.Run(check+" -o json")), &report); err != nil {
+			if err := json.Unmarshal([]byte(ws.Run(checkCommand+" -o json")), &report); err != nil {
 				t.Fatal(err)
 			}
 			if want := map[bool]string{true: s.Driver.Name()}[named]; report.Driver != want || report.Works.Verdict != preflight.Undecided {

@@ -20,18 +20,18 @@ import (
 func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it applies and removes roles for two drivers")
-	s, ws, check, template := workloadCase{
+	s, ws, checkCommand, template := workloadCase{
 		denied: []string{"leases", "namespaces", "patch persistentvolumes", "get storageclasses", "update persistentvolumeclaims"},
 		class:  fixture.Class("kept").Annotation(wellknown.AnnDeleteDelay, "3d").Annotation(wellknown.AnnRebind, "true"),
 	}.install(t)
 	pod := s.createReadyPodOf(s.Namespace, template)
-	ws.Run(check + " --print-role | kubectl apply -f -")
+	ws.Run(checkCommand + " --print-role | kubectl apply -f -")
 	waitForRights(t, s.World, "limited", shippedRights(t, "../swap/rbac.yaml"))
-	before := ws.Check(check, preflight.Partly, preflight.Yes)
+	before := ws.Check(checkCommand, preflight.Partly, preflight.Yes)
 	wantOutput(t, before, "\n  kubectl csi-provisioner check deployment/csi-provisioner -n "+s.Namespace+" --print-rights\n")
 	wantOutput(t, before, "\n  kubectl csi-provisioner status\n")
 	wantOutput(t, before, "might not be enforced")
-	ws.Run(check + " --print-role | kubectl delete -f -")
+	ws.Run(checkCommand + " --print-role | kubectl delete -f -")
 	ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --print-rights"))
 
 	other := newWorld(t)
@@ -59,7 +59,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 		t.Errorf("the driver has %v, want one volume for both claims", volumes)
 	}
 	s.Claim(t, fixture.Claim("mistaken").Class(s.className).Annotation(wellknown.AnnDeleteDelay, "30d"))
-	after := ws.Check(check, preflight.Yes, preflight.Yes)
+	after := ws.Check(checkCommand, preflight.Yes, preflight.Yes)
 	wantOutput(t, after, "kept for 72h; rebinds")
 	wantOutput(t, after, "PVC "+s.Namespace+"/mistaken: annotation")
 	if strings.Contains(after, "--print-r") || strings.Contains(after, "might not be enforced") {
@@ -74,12 +74,12 @@ func TestCheckRightAfterASwap(t *testing.T) {
 	for works, announcesTopology := range map[preflight.Verdict]bool{preflight.Yes: false, preflight.Undecided: true} {
 		t.Run(string(works), func(t *testing.T) {
 			t.Parallel()
-			s, ws, check, template := workloadCase{
+			s, ws, checkCommand, template := workloadCase{
 				driver: memdriver.Config{Habits: memdriver.Habits{AlwaysTopology: announcesTopology}},
 				args:   []string{"--immediate-topology"}, prepare: registerPlainDriver,
 			}.install(t)
 			pod := s.createReadyPodOf(s.Namespace, template)
-			if code, _ := ws.Try(check + " --serving --until-yes --wait=2s"); code != 1 {
+			if code, _ := ws.Try(checkCommand + " --serving --until-yes --wait=2s"); code != 1 {
 				t.Errorf("exit code %d without a sidecar, want 1", code)
 			}
 			s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
@@ -90,9 +90,9 @@ func TestCheckRightAfterASwap(t *testing.T) {
 
 func TestFlagIsAddedWithoutAValueOfTheChart(t *testing.T) {
 	t.Parallel()
-	s, ws, check, template := workloadCase{}.install(t)
+	s, ws, checkCommand, template := workloadCase{}.install(t)
 	s.createReadyPodOf(s.Namespace, template)
 	ws.Values["INDEX"], ws.Values["FLAG"] = "0", "--operation-leases=false"
 	ws.Run(ws.Command("reference/swap.md", "kubectl patch deploy/"))
-	ws.Check(check, preflight.Yes, preflight.No)
+	ws.Check(checkCommand, preflight.Yes, preflight.No)
 }

@@ -25,8 +25,8 @@ func runCheck(t *testing.T, o sidecar.Options, args ...string) (code int, report
 // wantCheck fails the test unless the report has a check of that type with this result and a message that contains message.
 func wantCheck(t *testing.T, report preflight.Report, result preflight.Result, kind, message string) {
 	t.Helper()
-	for _, check := range report.Checks {
-		if check.Type == kind && check.Result == result && strings.Contains(check.Message, message) {
+	for _, finding := range report.Checks {
+		if finding.Type == kind && finding.Result == result && strings.Contains(finding.Message, message) {
 			return
 		}
 	}

@@ -289,13 +289,13 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	s.defaultClass()
 	ws := manual.NewWorkstation(t, s.World)
 	ws.Values["NAME"] = name
-	check := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
+	checkCommand := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
 
 	install(ws)
 	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 	before := s.deploymentTemplate(s.Namespace, name)
 	s.createReadyPodOf(s.Namespace, before)
-	if strings.Contains(ws.Check(check, preflight.Yes, preflight.No), "/readyz") {
+	if strings.Contains(ws.Check(checkCommand, preflight.Yes, preflight.No), "/readyz") {
 		t.Error("check advises a path that external-provisioner does not serve")
 	}
 	ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
@@ -304,7 +304,7 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	ws.Write("my-driver/settings.yaml", ws.Command(componentPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
 	swap(ws)
 	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
-	ws.Check(check, preflight.Yes, preflight.Yes)
+	ws.Check(checkCommand, preflight.Yes, preflight.Yes)
 	template := s.deploymentTemplate(s.Namespace, name)
 	c := template.Spec.Containers[1]
 	if c.Image != swappedImage || !slices.Equal(scrapedPorts(t, template), []int32{8080}) {

@@ -37,7 +37,7 @@ func TestSwapByValue(t *testing.T) {
 			s.defaultClass()
 			k, ws := newKubelet(s), manual.NewWorkstation(t, s.World)
 			ws.Values["NAME"] = "csi-controller"
-			check := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
+			checkCommand := ws.Command(migrationPage, "kubectl csi-provisioner check deploy/")
 			confirm := ws.Command(migrationPage, "kubectl csi-provisioner check .* --serving")
 			installChart(t, ws, values)
 			upgrade := ws.Command(migrationPage, "helm upgrade")
@@ -47,7 +47,7 @@ func TestSwapByValue(t *testing.T) {
 			}
 			mustRefuse := func(answer string) {
 				t.Helper()
-				if code, output := ws.Try(check + " --serving"); code != 1 || !regexp.MustCompile(`serve now\? `+answer).MatchString(oneLine(output)) {
+				if code, output := ws.Try(checkCommand + " --serving"); code != 1 || !regexp.MustCompile(`serve now\? `+answer).MatchString(oneLine(output)) {
 					t.Fatalf("exit code %d, want 1 and the answer %q", code, answer)
 				}
 			}
@@ -62,10 +62,10 @@ func TestSwapByValue(t *testing.T) {
 			waitForRights(t, s.World, "csi-controller", rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 			k.runUntil(chartImage)
 			works := map[bool]preflight.Verdict{true: preflight.No, false: preflight.Yes}[elects] // The chart has no rights on Leases.
-			wantOutput(t, oneLine(ws.Check(check, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
+			wantOutput(t, oneLine(ws.Check(checkCommand, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
 			ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --print-rights"))
 			waitForRights(t, s.World, "csi-controller", shippedRights(t, "../swap/rbac.yaml"))
-			if strings.Contains(ws.Check(check, preflight.Yes, preflight.Yes), "--print-r") {
+			if strings.Contains(ws.Check(checkCommand, preflight.Yes, preflight.Yes), "--print-r") {
 				t.Error("check asks for a Role that is there")
 			}
 			mustRefuse("No: external-provisioner serves the driver")
@@ -73,7 +73,7 @@ func TestSwapByValue(t *testing.T) {
 			setTag("missing")
 			k.runUntil(chartImage, "example.com/csi-provisioner:missing")
 			mustRefuse(`No: the rollout of Deployment \S+ is stalled.*ImagePullBackOff`)
-			ws.Check(check, preflight.Partly, preflight.Yes)
+			ws.Check(checkCommand, preflight.Partly, preflight.Yes)
 			wantOutput(t, oneLine(ws.Run("kubectl csi_provisioner status --driver="+s.Driver.Name())), "/csi-controller is stalled")
 
 			setTag("v1.0.0")
@@ -106,8 +106,8 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it runs kubectl and check many times")
 	other := newWorld(t).Namespace
-	s, ws, check, _ := workloadCase{args: []string{"--leader-election-namespace=" + other}}.install(t)
-	ws.Run(check + " --print-role -o json | kubectl apply -f -")
+	s, ws, checkCommand, _ := workloadCase{args: []string{"--leader-election-namespace=" + other}}.install(t)
+	ws.Run(checkCommand + " --print-role -o json | kubectl apply -f -")
 	binding := must[*rbacv1.RoleBinding](t)(s.Client.RbacV1().RoleBindings(other).Get(
 		t.Context(), "csi-provisioner-leases:"+s.Namespace+":limited", metav1.GetOptions{}))
 	if want := (rbacv1.Subject{Kind: "ServiceAccount", Namespace: s.Namespace, Name: "limited"}); binding.Subjects[0] != want {
@@ -115,12 +115,12 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 	}
 	await.Eventually(t, "check finds the sidecar crash-safe", func(context.Context) (bool, error) {
 		var report preflight.Report
-		_, output := ws.Try(check + " -o json 2>/dev/null")
+		_, output := ws.Try(checkCommand + " -o json 2>/dev/null")
 		err := json.Unmarshal([]byte(output), &report)
 		return report.CrashSafe.Verdict == preflight.Yes, err
 	})
 	for _, wrong := range []string{
-		check + " --print-role --serving", check + " --print-rights --serving", check + " --print-rights --print-role", check + " --until-yes",
+		checkCommand + " --print-role --serving", checkCommand + " --print-rights --serving", checkCommand + " --print-rights --print-role", checkCommand + " --until-yes",
 		"kubectl csi_provisioner check --serving", "kubectl csi_provisioner check --print-role", "kubectl csi_provisioner check --print-rights",
 	} {
 		if code, _ := ws.Try(wrong); code != 2 {
