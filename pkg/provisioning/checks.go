@@ -129,7 +129,7 @@ func setSize(facts Facts, _ Settings, plan *Plan) error {
 	return nil
 }
 
-// setContentSource checks that the snapshot or claim to copy is usable, and adds it to the request.
+// setContentSource checks that the data source is usable, and adds it to the request.
 // With --grow-to-source-size, it also raises the requested size to that of the source.
 func setContentSource(facts Facts, settings Settings, plan *Plan) error {
 	driver := facts.Class.Provisioner

@@ -26,19 +26,6 @@ type DeletionFacts struct {
 	// Claim is the claim that PV was bound to, or nil if it does not exist.
 	Claim *corev1.PersistentVolumeClaim
 
-	// SameHandle, UnsavedPV, Volume and SamePlace describe the volumes that may share data with PV.
-	// The controllers leave these fields empty, because package guard checks for shared volumes.
-
-	// SameHandle has all PersistentVolumes with the same volume handle as PV, including PV itself.
-	SameHandle []*corev1.PersistentVolume
-	// UnsavedPV is the name of a PersistentVolume that is being created for the volume, if any.
-	UnsavedPV string
-	// Volume is the volume of PV.
-	Volume Volume
-	// SamePlace has the volumes with other handles that may share data with PV. It also has the
-	// volumes with the same handle that are waiting for their delete delay.
-	SamePlace []Volume
-
 	// Node is the node of this process with --node-deployment, and is otherwise empty.
 	Node string
 	// NodeTopology is the topology of Node, or nil if it is unknown.
@@ -82,7 +69,6 @@ var deleteRequestChecks = []deleteRequestCheck{
 	{Check{"VolumeAccessible", "the volume is accessible from this node"}, checkAccessible},
 	{Check{"DriverCapable", "the driver has the required capabilities"}, checkDeletionCapabilities},
 	{Check{"SecretResolved", "the name of the deletion secret can be resolved"}, setDeletionSecret},
-	{Check{"VolumeUnshared", "no other PersistentVolume has the volume"}, checkUnshared},
 }
 
 // DeletionChecks returns the checks of PlanDeletion in order.

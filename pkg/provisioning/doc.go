@@ -26,5 +26,5 @@
 //
 // deletion.go builds the DeleteVolume request, and delay.go determines the delete delay. Package
 // internal/guard decides whether a volume may be deleted. settings.go has the options, and events.go,
-// report.go and reason.go have what users are told. deprecated.go keeps released names working.
+// report.go and reason.go have what users are told.
 package provisioning

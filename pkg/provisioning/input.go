@@ -36,8 +36,6 @@ type (
 		// Orphaned reports that the API server has shown that the claim no longer needs the volume.
 		// The cache may not show that yet.
 		Orphaned bool
-		// Deprecated: Changed has no effect; the next attempt makes a new plan in any case.
-		Changed bool
 	}
 
 	// Recovered means that an earlier process has left the record of an operation behind.

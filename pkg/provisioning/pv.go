@@ -35,7 +35,7 @@ func (s Settings) NewPV(
 		if vol.GetVolumeId() == "" {
 			return nil, "", outcome.With(outcome.Background, err)
 		}
-		// An unusable volume is often left by a copy that failed halfway. Once the volume is
+		// An unusable volume is often left by a clone or restore that failed. Once the volume is
 		// deleted, the same request can succeed.
 		return nil, vol.GetVolumeId(), outcome.With(outcome.Failed, err)
 	}

@@ -43,18 +43,11 @@ func (v Volume) SharesData(other Volume) bool {
 
 // CheckUnused returns an error if deleting toDelete could erase data that one of the other volumes
 // needs. others may include unrelated volumes. CheckUnused must pass before DeleteVolume is called
-// for a volume that has no PersistentVolume.
+// for a volume that has no PersistentVolume. Package guard judges the volumes that have one.
 //
 // ErrVolumeInUse means that the data certainly belongs to another volume, so toDelete must be kept.
 // Any other error means that the deletion must wait, and can be tried again later.
-//
-// The controllers don't call this for a volume with a PersistentVolume. For that, see RetainedError.
 func CheckUnused(toDelete Volume, others []Volume) (waitErr error) {
-	if toDelete.PV != nil {
-		// A volume with a PersistentVolume has other rules, which are kept for the deprecated API.
-		return checkUnusedWithPV(toDelete, others)
-	}
-
 	for _, other := range others {
 		switch {
 		case !toDelete.SharesData(other):

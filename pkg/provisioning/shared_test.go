@@ -47,38 +47,25 @@ func TestReportsAdviseNoDeletionOfASharedDirectory(t *testing.T) {
 func TestCheckUnused(t *testing.T) {
 	t.Parallel()
 	verdict := func(err error) string {
-		retained, kept := errors.AsType[*RetainedError](err)
 		switch {
 		case err == nil:
 			return "delete"
 		case errors.Is(err, ErrVolumeInUse):
 			return "in use"
-		case kept && retained.SamePlace():
-			return "report"
-		case kept:
-			return "keep"
 		}
 		return "wait"
 	}
-	released := volumeNamed("pv-1", pvIn("1", corev1.VolumeReleased, corev1.PersistentVolumeReclaimDelete))
-	// For a released volume and one without a PersistentVolume; with the same place, then with the same handle.
-	for other, want := range map[successor][4]string{
-		successorUnsaved:  {"wait", "wait", "wait", "in use"},
-		successorBound:    {"wait", "wait", "wait", "in use"},
-		successorRetained: {"report", "wait", "keep", "in use"},
-		successorReleased: {"delete", "wait", "delete", "in use"},
-	} {
-		samePlace := successorVolumes[other][0]
-		sameHandle := samePlace
-		sameHandle.Handle = released.Handle
-		got := [4]string{
-			verdict(CheckUnused(released, []Volume{released, samePlace})),
-			verdict(CheckUnused(volumeNamed("pv-1", nil), []Volume{samePlace})),
-			verdict(CheckUnused(released, []Volume{released, sameHandle})),
-			verdict(CheckUnused(volumeNamed("pv-1", nil), []Volume{sameHandle})),
+	unsaved := volumeNamed("pv-1", nil)
+	for other, volumes := range successorVolumes {
+		samePlace := volumes[0]
+		if got := verdict(CheckUnused(unsaved, []Volume{samePlace})); got != "wait" {
+			t.Errorf("successor %d in the same place: got %q, want to wait", other, got)
 		}
-		if got != want {
-			t.Errorf("successor %d: got %q, want %q", other, got, want)
+
+		sameHandle := samePlace
+		sameHandle.Handle = unsaved.Handle
+		if got := verdict(CheckUnused(unsaved, []Volume{sameHandle})); got != "in use" {
+			t.Errorf("successor %d with the same handle: got %q, want it in use", other, got)
 		}
 	}
 }

@@ -32,11 +32,7 @@ type Blocked struct {
 
 // Beginning is the state of a new operation (see Operation) while it is being recorded in a Lease.
 // The driver has not been called yet.
-type Beginning struct {
-	Operation
-	// Cause is the error message of the last RecordingDelayed input, if there was one.
-	Cause string
-}
+type Beginning struct{ Operation }
 
 // Creating is the state of an operation whose CreateVolume call is running, or will be sent as soon
 // as the request is recorded in the Lease.

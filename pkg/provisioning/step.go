@@ -92,16 +92,6 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 		// The driver is called even without a Lease, so that the claim doesn't stay Pending.
 		s.Recorded = !in.Unprotected
 		return Creating{s.Operation}, []Action{CreateVolume{}}
-	case Resumed:
-		// This deprecated input asks again whether the record is written.
-		return s, []Action{RecordOperation{}}
-	case RecordingDelayed:
-		// This deprecated input only leads to an event, once for each new cause.
-		if s.Cause == in.Err.Error() {
-			return s, nil
-		}
-		s.Cause = in.Err.Error()
-		return s, []Action{RecordEvent{EventNotRecorded(in.Err)}}
 	case Withdrawn, Interrupted:
 		// The driver was not called, so no volume exists and the next attempt starts afresh.
 		return nil, []Action{WithdrawOperation{}, Requeue{}}

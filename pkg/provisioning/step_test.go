@@ -95,7 +95,7 @@ func TestStepKeepsOutstandingOperations(t *testing.T) {
 	op := Operation{Plan: modelPlan, Recorded: true, Calls: Calls{Unanswered: true, MayBeRunning: true}}
 	for _, state := range []State{Creating{op}, Uncertain{op}, Unsaved{Operation: op, PV: modelPV, Handle: "h"}} {
 		for _, in := range []Input{
-			Planned{modelPlan}, Ignored{Claim: modelClaim}, NotNeeded{}, Recorded{}, RecordingDelayed{errSome}, Withdrawn{}, Recovered{Plan: modelPlan},
+			Planned{modelPlan}, Ignored{Claim: modelClaim}, NotNeeded{}, Recorded{}, Withdrawn{}, Recovered{Plan: modelPlan},
 			Failed{Claim: modelClaim, Err: errors.New("not sent"), Deleted: true}, Interrupted{}, Stuck{"c"}, NodeUnset{Removed: true},
 			PVRefused{Err: errSome}, VolumeDeleted{errSome},
 		} {

@@ -30,11 +30,6 @@ type CloneFacts struct {
 	// DriverName is the driver that the source volume must belong to: the provisioner of the
 	// claim's class, or the CSI driver that replaces it.
 	DriverName string
-	// OutstandingCreate says that the driver may already be creating this clone.
-	//
-	// Deprecated: This field has no effect. A source that is being deleted can be cloned as long as
-	// it has the finalizer wellknown.FinalizerCloneSource.
-	OutstandingCreate bool
 	// GrowToSourceSize raises a smaller request to the size of the source volume
 	// (--grow-to-source-size).
 	GrowToSourceSize bool
