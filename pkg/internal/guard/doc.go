@@ -16,6 +16,7 @@
 // # Guards with their own files
 //
 //   - twins.go judges the twins that share the volume's directory, and handle.go those with its handle.
+//     twinreasons.go puts their reasons into words.
 //   - holders.go remembers which of many twins stays longest, so that they aren't all judged each time.
 //   - rebind.go keeps a volume that a recreated claim may get back.
 //

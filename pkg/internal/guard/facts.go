@@ -36,7 +36,7 @@ type Facts struct {
 
 	// Recorded reports that the volume's CreateVolume calls haven't ended, or are still in a Lease.
 	Recorded bool
-	// Clones are the volumes that are being created as copies of this one.
+	// Clones are the volumes that are being cloned from this one.
 	Clones []Clone
 	// Leaving reports that the deleter is removing the PV, and won't call DeleteVolume for it again.
 	Leaving bool
@@ -45,11 +45,11 @@ type Facts struct {
 	Twins []*Twin
 }
 
-// Clone is a volume that is being created as a copy of the judged one.
+// Clone is a volume that is being cloned from the judged one.
 type Clone struct {
 	Claim types.NamespacedName
 	// Until is when the clone stops protecting its source. It is zero while Claim still waits for
-	// the copy.
+	// the clone.
 	Until time.Time
 }
 

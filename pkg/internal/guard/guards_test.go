@@ -122,7 +122,7 @@ func TestJudge(t *testing.T) {
 	own := func(e edit) func(*Facts) { return func(f *Facts) { f.Volume = inDirectory("m", e).Volume } }
 	restored := func(f *Facts) { f.Claim = inDirectory("m", askedFor).Claim }
 	cloned := func(until time.Time) func(*Facts) {
-		return func(f *Facts) { f.Clones = []Clone{{types.NamespacedName{Namespace: "ns", Name: "copy"}, until}} }
+		return func(f *Facts) { f.Clones = []Clone{{types.NamespacedName{Namespace: "ns", Name: "clone"}, until}} }
 	}
 	retainer := with(inDirectory("a", retained))
 	unused := Checks()
@@ -145,7 +145,7 @@ func TestJudge(t *testing.T) {
 		"its delay":                    {edit: delayed, want: AwaitDelay, guard: "DeleteDelayOver"},
 		"its operation":                {edit: recorded, want: AwaitSidecar, guard: RecordCleared},
 		"attached":                     {edit: attached, want: AwaitCluster, guard: "VolumeDetached", says: "node-1"},
-		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: "ClonesFinished", says: "ns/copy"},
+		"a clone":                      {edit: cloned(time.Time{}), want: AwaitSidecar, guard: "ClonesFinished", says: "ns/clone"},
 		"an orphaned clone":            {edit: cloned(now.Add(time.Second)), want: AwaitSidecar, guard: "ClonesFinished"},
 		"that for too long":            {edit: cloned(now)},
 
@@ -185,6 +185,9 @@ func TestJudge(t *testing.T) {
 		"that one is due too":        {edit: all(hadDelay, with(inDirectory("a", otherHost)))},
 		"that one is retained":       {edit: all(hadDelay, delayed, with(inDirectory("a", otherHost, retained))), want: Keep, guard: "NoDoubtfulTwin", warns: true},
 		"two access points":          {edit: all(accessPoint, hadDelay, with(inDirectory("a", accessPoint, bound))), want: AwaitUser, guard: "NoDoubtfulTwin", warns: true},
+		"a doubtful one is being created": {
+			edit: all(hadDelay, with(inDirectory("a", otherHost, beingCreated))), want: AwaitSidecar, guard: "NoDoubtfulTwin", mayBeDeleting: true, warns: true,
+		},
 
 		"it archives, the other does not":      {edit: all(archives, with(inDirectory("z", bound))), want: AwaitUser, guard: "DirectoryUnshared"},
 		"both archive":                         {edit: all(archives, with(inDirectory("a", archives, bound))), want: HandOver, guard: "DirectoryUnshared"},

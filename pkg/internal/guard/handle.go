@@ -1,8 +1,6 @@
 package guard
 
 import (
-	"fmt"
-
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
@@ -21,19 +19,17 @@ func volumeUnshared(f *Facts) Verdict {
 		return Verdict{}
 	}
 
-	sharedData := fmt.Sprintf("volume %q is also the volume of PersistentVolume %s", f.Volume.Handle, twin.Name)
 	switch {
 	case twin.retains():
-		return Verdict{Action: Keep, Twin: twin, Cause: fmt.Errorf("%s, whose reclaim policy is Retain", sharedData)}
+		return f.twinVerdict(Keep, twin, twinRetains)
 	case !f.inheritsHandle(twin):
-		return awaitTwin(twin, sharedData)
+		return f.awaitTwin(twin)
 	case detached(f).Cause != nil, clonesFinished(f).Cause != nil:
 		// The volume is still attached or being cloned, so a later guard will block the deletion. Handing
 		// the volume over would remove this PV, and the twin wouldn't wait for either of those.
 		return Verdict{}
 	}
-	return Verdict{Action: HandOver, Twin: twin, Cause: fmt.Errorf(
-		"%s, and is deleted with the last one that has it", sharedData)}
+	return f.twinVerdict(HandOver, twin, twinTakesOver)
 }
 
 // inheritsHandle reports whether the twin is in use, and will later get the same DeleteVolume call
@@ -61,7 +57,8 @@ type deleteCall struct {
 }
 
 func deleteCallOf(v provisioning.Volume) deleteCall {
-	secret, _, err := volume.DeletionSecret(v.PV, v.Class, nil /* claim */)
+	var deletedClaim *corev1.PersistentVolumeClaim // The claim is gone by the time of the call.
+	secret, _, err := volume.DeletionSecret(v.PV, v.Class, deletedClaim)
 	return deleteCall{
 		class:         storagehelpers.GetPersistentVolumeClass(v.PV),
 		provisioner:   v.PV.Annotations[wellknown.AnnProvisionedBy],

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -129,27 +128,31 @@ func (f *Facts) isRetainedByTwin() bool {
 }
 
 // awaitTwin returns the verdict for a volume that waits until a twin is gone or deletable.
-// sharedData begins the message, and says what the two have in common.
-func awaitTwin(twin *Twin, sharedData string) Verdict {
-	verdict := Verdict{Twin: twin, Warns: true, Cause: fmt.Errorf("%s and is not deleted before that one is", sharedData)}
+func (f *Facts) awaitTwin(twin *Twin) Verdict {
+	verdict := f.twinVerdict(AwaitUser, twin, twinStays)
 	switch {
 	case twin.beingCreated():
 		verdict.Action = AwaitSidecar
 		verdict.MayBeDeleting = true
+		verdict.Warns = true
 	case twin.vanishing:
 		verdict.Action = AwaitSidecar
-		verdict.Warns = false
 	case twin.ownVerdict.Action == AwaitDelay:
-		verdict = Verdict{
-			Twin: twin, Action: AwaitDelay,
-			Reason: twin.ownVerdict.Reason, Until: twin.ownVerdict.Until, Warns: twin.ownVerdict.Warns,
-		}
-		verdict.Cause = fmt.Errorf("%s, which waits for its delete delay", sharedData)
+		verdict = f.twinVerdict(AwaitDelay, twin, twinIsDelayed)
+		verdict.Reason = twin.ownVerdict.Reason
+		verdict.Until = twin.ownVerdict.Until
+		verdict.Warns = twin.ownVerdict.Warns
 	case twin.ownVerdict.Waits(): // The volume waits in the same way as its twin.
-		verdict = Verdict{Twin: twin, Action: twin.ownVerdict.Action, Cause: fmt.Errorf(
-			"%s, which is held: %w", sharedData, twin.ownVerdict.Cause)}
+		verdict = f.twinVerdict(twin.ownVerdict.Action, twin, twinIsHeld)
+	default:
+		verdict.Warns = true
 	}
 	return verdict
+}
+
+// twinVerdict returns a verdict whose cause is the twin.
+func (f *Facts) twinVerdict(action Action, twin *Twin, reason twinReason) Verdict {
+	return Verdict{Action: action, Twin: twin, Cause: f.twinCause(twin, reason)}
 }
 
 // directoryUnshared lets only the last volume of a directory delete it. At a second DeleteVolume,
@@ -158,37 +161,32 @@ func directoryUnshared(f *Facts) Verdict {
 	findTwin := func(matches func(*Twin) bool) *Twin {
 		return f.longestStaying(sameDirectory, func(twin *Twin) bool { return !twin.vanishing && matches(twin) })
 	}
-	newVerdict := func(action Action, twin *Twin, because string) Verdict {
-		return Verdict{Action: action, Twin: twin, Cause: fmt.Errorf(
-			"directory %q is also used by PersistentVolume %s, %s", f.Volume.Directory, twin.Name, because)}
-	}
 
 	if twin := findTwin((*Twin).retains); twin != nil {
-		return newVerdict(Keep, twin, "whose reclaim policy is Retain")
+		return f.twinVerdict(Keep, twin, twinRetains)
 	}
 	if twin := findTwin(f.mayTakeOver); twin != nil {
-		return newVerdict(HandOver, twin, "and is deleted with the last one that has it")
+		return f.twinVerdict(HandOver, twin, twinTakesOver)
 	}
 	// A twin that is being created can't take over. If it failed, nobody would delete the directory.
 	if twin := findTwin((*Twin).beingCreated); twin != nil {
-		return Verdict{Action: AwaitSidecar, Twin: twin, MayBeDeleting: true, Cause: fmt.Errorf(
-			"the deletion waits while the volume of PVC %s is being created in the same directory, %q",
-			twin.Claim, f.Volume.Directory)}
+		verdict := f.twinVerdict(AwaitSidecar, twin, twinIsBeingCreated)
+		verdict.MayBeDeleting = true
+		return verdict
 	}
 
 	// This twin would delete the directory, but mayTakeOver has rejected it: it goes first, or its
 	// onDelete keeps less. The volume waits until that twin is gone.
 	if twin := findTwin(f.willDelete); twin != nil {
 		if twin.leaving || twin.isDeletable() {
-			return newVerdict(AwaitSidecar, twin, "and is deleted when that one is gone")
+			return f.twinVerdict(AwaitSidecar, twin, twinGoesFirst)
 		}
-		return newVerdict(AwaitUser, twin, "whose onDelete keeps less of it, so this volume waits until that one is gone")
+		return f.twinVerdict(AwaitUser, twin, twinKeepsLess)
 	}
 
 	// This twin needs the data but won't delete it. The volume is kept, and reported as a leak.
 	if twin := findTwin(func(twin *Twin) bool { return !twin.isDeletable() }); twin != nil {
-		verdict := newVerdict(Keep, twin,
-			"which only uses it or belongs to another provisioner, so no volume will delete it")
+		verdict := f.twinVerdict(Keep, twin, twinOnlyUses)
 		verdict.Warns = true
 		return verdict
 	}
@@ -232,13 +230,12 @@ func noDoubtfulTwin(f *Facts) Verdict {
 		return Verdict{}
 	}
 
-	sharedData := fmt.Sprintf("volume %q in directory %q may have the data of PersistentVolume %s",
-		f.Volume.Handle, f.Volume.Directory, twin.Name)
+	var verdict Verdict
 	if twin.retains() {
-		return Verdict{Action: Keep, Twin: twin, Warns: true, Cause: fmt.Errorf(
-			"%s, whose reclaim policy is Retain", sharedData)}
+		verdict = f.twinVerdict(Keep, twin, twinRetains)
+	} else {
+		verdict = f.awaitTwin(twin)
 	}
-	verdict := awaitTwin(twin, sharedData)
 	verdict.Warns = true
 	return verdict
 }
