@@ -68,10 +68,8 @@ var namingSchemes = [...]namingScheme{
 		claimNamespace: "${pvc.metadata.namespace}",
 		volumeName:     "${pv.metadata.name}",
 		applies:        isForFileServer,
-		fromRequest: func(parameters values, subDir string) Directory {
-			return onFileServer(parameters, subDir, true /* known */)
-		},
-		fromPV: fileServerOfPV,
+		fromRequest:    onFileServer,
+		fromPV:         fileServerOfPV,
 	},
 	{ // Azure Files and Azure Blob.
 		namedBy:        []string{keyShareName, keyContainerName},
@@ -79,7 +77,7 @@ var namingSchemes = [...]namingScheme{
 		claimNamespace: "${pvc.metadata.namespace}",
 		volumeName:     "${pv.metadata.name}",
 		fromRequest: func(parameters values, share string) Directory {
-			return newDirectory(Azure, parameters.get(keyAccount), share, true /* known */)
+			return knownDirectory(Azure, parameters.get(keyAccount), share)
 		},
 		fromPV: azureOfPV,
 	},
@@ -108,7 +106,7 @@ func OfPV(pv *corev1.PersistentVolume) Directory {
 		return azureShare(pv, accountOfSecret(source.SecretName), source.ShareName)
 	}
 	if IsStaticNFS(pv) {
-		return newDirectory(StaticNFS, pv.Spec.NFS.Server, pv.Spec.NFS.Path, false /* known */)
+		return usedDirectory(StaticNFS, pv.Spec.NFS.Server, pv.Spec.NFS.Path)
 	}
 	if pv.Spec.CSI == nil {
 		return Directory{}
@@ -268,22 +266,25 @@ func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	subDir := strings.Trim(attributes.get(keySubDir), "/")
+	dir := onFileServer(attributes, subDir)
+
 	// DeleteVolume gets only the handle, so the driver deletes the directory only if the handle names it.
-	inHandle := subDir != "" && strings.Contains(pv.Spec.CSI.VolumeHandle, subDir)
-	dir := onFileServer(attributes, subDir, inHandle)
+	if subDir == "" || !strings.Contains(pv.Spec.CSI.VolumeHandle, subDir) {
+		return usedDirectory(FileServer, dir.Host, dir.Path)
+	}
 	dir.Confirmed = dir.Known && OnDeleteOfPV(pv) != ""
 	return dir
 }
 
-// onFileServer returns a directory of NFS, which has a server and a share, or of SMB, whose source has
-// the form //server/share.
-func onFileServer(settings values, subDir string, known bool) Directory {
+// onFileServer returns a known directory of NFS, which has a server and a share, or of SMB, whose
+// source has the form //server/share.
+func onFileServer(settings values, subDir string) Directory {
 	source := strings.TrimLeft(strings.ReplaceAll(settings.get(keySource), `\`, "/"), "/")
 	host, pathInSource, _ := strings.Cut(source, "/")
 	if server := strings.Trim(settings.get(keyServer), "/"); server != "" {
 		host = server
 	}
-	dir := newDirectory(FileServer, host, path.Join(pathInSource, settings.get(keyShare), subDir), known)
+	dir := knownDirectory(FileServer, host, path.Join(pathInSource, settings.get(keyShare), subDir))
 	dir.Archives = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteArchive)
 	dir.Retains = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteRetain)
 	return dir
@@ -300,12 +301,12 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
 		return azureShare(pv, fields[1], fields[2])
 	}
-	return newDirectory(Azure, attributes.get(keyAccount), share, false /* known */)
+	return usedDirectory(Azure, attributes.get(keyAccount), share)
 }
 
 // azureShare returns the share that DeleteVolume for pv erases. account is empty if pv does not name it.
 func azureShare(pv *corev1.PersistentVolume, account, share string) Directory {
-	d := newDirectory(Azure, account, share, true /* known */)
+	d := knownDirectory(Azure, account, share)
 	if account == "" {
 		d.Secret = deletionSecret(pv)
 	}
@@ -336,14 +337,13 @@ func accessPointOfRequest(parameters values, pattern string) Directory {
 	if !strings.EqualFold(parameters.get(keyUnique), "false") { // By default the driver appends a random suffix.
 		return Directory{}
 	}
-	return newDirectory(AccessPoint, parameters.get(keyFileSystem),
-		path.Join(parameters.get(keyBasePath), pattern), true /* known */)
+	return knownDirectory(AccessPoint, parameters.get(keyFileSystem), path.Join(parameters.get(keyBasePath), pattern))
 }
 
 // accessPointOfPV reads the annotation, because no handle or attribute of EFS shows the directory.
 func accessPointOfPV(pv *corev1.PersistentVolume) Directory {
 	fileSystem, dirPath, _ := strings.Cut(pv.Annotations[wellknown.AnnDirectory], ":")
-	return newDirectory(AccessPoint, fileSystem, dirPath, true /* known */)
+	return knownDirectory(AccessPoint, fileSystem, dirPath)
 }
 
 func namedVolumeOfPV(pv *corev1.PersistentVolume) Directory {
@@ -356,7 +356,7 @@ func namedVolume(v values, name string) Directory {
 	if masters == "" {
 		return Directory{}
 	}
-	return newDirectory(NamedVolume, masters, name, true /* known */)
+	return knownDirectory(NamedVolume, masters, name)
 }
 
 func filerOfPV(pv *corev1.PersistentVolume) Directory {
@@ -365,7 +365,7 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	if path.Clean("/"+attribute) == path.Clean("/"+pv.Spec.CSI.VolumeHandle) {
-		d := newDirectory(Filer, "", attribute, true /* known */)
+		d := knownDirectory(Filer, "", attribute)
 		d.Secret = deletionSecret(pv)
 		return d
 	}
@@ -376,19 +376,26 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 	if claim := pv.Spec.ClaimRef; claim != nil && volume.NamedAfter(pv.Name, claim.UID) {
 		return Directory{}
 	}
-	return newDirectory(Filer, "", attribute, false /* known */)
+	return usedDirectory(Filer, "", attribute)
 }
 
-// newDirectory returns a Directory in the normalized form that is compared, or the zero value if the
-// path is empty. known says that the driver creates and deletes exactly this directory.
-func newDirectory(kind Family, host, dirPath string, known bool) Directory {
+// knownDirectory is like usedDirectory, for a directory that the driver creates and deletes.
+func knownDirectory(kind Family, host, dirPath string) Directory {
+	d := usedDirectory(kind, host, dirPath)
+	d.Known = d.Path != ""
+	return d
+}
+
+// usedDirectory returns a directory that a volume only uses, in the normalized form that is compared.
+// It returns the zero value if the path is empty.
+func usedDirectory(kind Family, host, dirPath string) Directory {
 	if dirPath == "" {
 		return Directory{}
 	}
 	if dirPath = path.Clean("/" + dirPath)[1:]; dirPath == "" {
 		return Directory{}
 	}
-	return Directory{Family: kind, Host: strings.ToLower(host), Path: dirPath, Known: known}
+	return Directory{Family: kind, Host: strings.ToLower(host), Path: dirPath}
 }
 
 // values are parameters or volume attributes.
