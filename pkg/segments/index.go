@@ -181,8 +181,8 @@ func NewFixed(node string, local *csi.Topology) *Index {
 	x.driverKeys = x.listedKeys
 	x.csiNodesSynced = true
 	x.change(func() { // The Node and its CSINode exist, and the driver is registered.
-		x.table.setNode(node, true, segment)
-		x.table.setCSINode(node, true, true, keys)
+		x.table.setNode(node, segment)
+		x.table.setCSINode(node, csiNodeState{exists: true, registered: true, keys: keys})
 	})
 	return x
 }

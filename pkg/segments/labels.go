@@ -135,7 +135,7 @@ func (x *Index) readOwnLabels(ctx context.Context, keys []string) error {
 		}
 	}
 	x.change(func() { //nolint:contextcheck // The handlers take no context.
-		x.table.setNode(own.name, true, topology.SegmentOf(labels)) // true means that the Node exists.
+		x.table.setNode(own.name, topology.SegmentOf(labels))
 	})
 	return nil
 }

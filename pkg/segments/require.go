@@ -23,19 +23,7 @@ var errNotSynced = errors.New("the caches of Nodes and CSINodes have not synced 
 // An error that wraps topology.ErrNodeGone means that the node does not exist. After any other
 // error, a later call may succeed. If ctx ends, the error is its cause.
 func (x *Index) Require(ctx context.Context, req topology.Request) (*csi.TopologyRequirement, error) {
-	var selected topology.Member
-	var err error
-	if req.SelectedNode != "" {
-		selected, err = x.readMember(ctx, req.SelectedNode)
-		// The allowedTopologies of the class may name labels that the index doesn't keep yet. Those
-		// labels matter only if the driver has topology keys on the node, or if there is a hint.
-		if keys := req.LabelKeys(selected.Keys); err == nil && len(keys) > 0 &&
-			(len(selected.Keys) > 0 || req.Hint != nil) {
-			selected, err = x.readMemberWithLabels(ctx, req.SelectedNode, keys)
-		}
-	} else if req.Near != nil {
-		err = x.loadLabels(ctx, topology.AffinityKeys(req.Near))
-	}
+	selected, err := x.readNodes(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -44,11 +32,33 @@ func (x *Index) Require(ctx context.Context, req topology.Request) (*csi.Topolog
 
 // CanRequire reports whether Require succeeds with what the caches have. It sends no request.
 func (x *Index) CanRequire(req topology.Request) bool {
-	x.mu.Lock()
-	selected := x.table.nodes[req.SelectedNode].member()
-	x.mu.Unlock()
+	selected := x.cached(req.SelectedNode).member
 	_, err := x.require(req, selected)
 	return err == nil
+}
+
+// readNodes reads what the request needs and the caches lack. It returns the selected node, if any.
+func (x *Index) readNodes(ctx context.Context, req topology.Request) (topology.Member, error) {
+	if req.SelectedNode == "" {
+		if req.Near == nil {
+			return topology.Member{}, nil
+		}
+		return topology.Member{}, x.loadLabels(ctx, topology.AffinityKeys(req.Near))
+	}
+
+	selected, err := x.readMember(ctx, req.SelectedNode)
+	if err != nil {
+		return selected, err
+	}
+
+	// The allowedTopologies of the class may name labels that the index doesn't keep yet. Those
+	// labels matter only if the driver has topology keys on the node, or if there is a hint.
+	labelKeys := req.LabelKeys(selected.Keys)
+	labelsMatter := len(selected.Keys) > 0 || req.Hint != nil
+	if len(labelKeys) > 0 && labelsMatter {
+		return x.readMemberWithLabels(ctx, req.SelectedNode, labelKeys)
+	}
+	return selected, nil
 }
 
 func (x *Index) require(req topology.Request, selected topology.Member) (*csi.TopologyRequirement, error) {
@@ -63,79 +73,105 @@ func (x *Index) require(req topology.Request, selected topology.Member) (*csi.To
 	return topology.Require(req, facts)
 }
 
-// facts gathers what topology.Require needs to know about the selected node and the cluster. The
-// "terms" in the result are the segments of the cluster, in the form that CreateVolume needs.
-func (x *Index) facts(req topology.Request, selected topology.Member) (topology.Facts, error) {
-	if req.SelectedNode == "" {
-		if !req.NeedsTerms() {
-			return topology.Facts{}, nil
+// facts gathers what topology.Require needs to know about the selected node and the cluster.
+func (x *Index) facts(req topology.Request, selected topology.Member) (facts topology.Facts, err error) {
+	if req.SelectedNode != "" {
+		if selected.Keyless() && req.Hint == nil {
+			return topology.Facts{Keyless: true}, nil
 		}
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		return x.withTerms(topology.Facts{Keys: x.table.registeredKeys(), Keyless: x.table.keyless()}, x.table.allTerms)
-	}
-	if selected.Keyless() && req.Hint == nil {
-		return topology.Facts{Keyless: true}, nil
-	}
-
-	var err error
-	facts := topology.Facts{Keys: selected.Keys}
-	if facts.Node, err = selected.Select(req.SelectedNode); err != nil {
-		// The node is gone or has no usable topology, so fall back on the hint, if there is one.
-		hinted, ok := x.factsFromHint(selected, req.Hint)
-		if !ok {
+		if facts, err = x.factsFromNode(req, selected); err != nil {
 			return topology.Facts{}, err
 		}
-		facts = hinted
-	} else if len(req.LabelKeys(selected.Keys)) > 0 {
-		// allowedTopologies name labels beyond the driver's keys, so check the node's labels. The branch
-		// above needs no such check, because a hint was checked when it was recorded.
+		facts.Admitted = len(req.LabelKeys(facts.Keys)) > 0
+	}
+
+	if !req.NeedsTerms() {
+		return facts, nil
+	}
+	return x.withTerms(req, facts)
+}
+
+// factsFromNode returns the segment and the topology keys of the selected node.
+func (x *Index) factsFromNode(req topology.Request, selected topology.Member) (topology.Facts, error) {
+	segment, err := selected.Select(req.SelectedNode)
+	if err != nil {
+		// The node is gone or has no usable topology, so fall back on the hint, if there is one. A hint
+		// was checked against allowedTopologies when it was recorded.
+		if hinted, ok := x.factsFromHint(selected, req.Hint); ok {
+			return hinted, nil
+		}
+		return topology.Facts{}, err
+	}
+
+	if len(req.LabelKeys(selected.Keys)) > 0 {
+		// allowedTopologies name labels beyond the driver's keys, so check the node's labels.
 		if err := selected.CheckAllowed(req.SelectedNode, req.AllowedTopologies); err != nil {
 			return topology.Facts{}, err
 		}
 	}
-
-	facts.Admitted = len(req.LabelKeys(facts.Keys)) > 0
-	if !req.NeedsTerms() {
-		return facts, nil
-	}
-
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.withTerms(facts, func() *topology.Terms {
-		if facts.Admitted {
-			return x.table.filteredTerms(facts.Keys, req.AllowedTopologies)
-		}
-		return x.table.termsOf(facts.Keys)
-	})
+	return topology.Facts{Node: segment, Keys: selected.Keys}, nil
 }
 
-// withTerms adds the segments of the cluster to facts. It fails if the labels for facts.Keys have not
-// been listed yet. The caller must hold mu.
-func (x *Index) withTerms(facts topology.Facts, terms func() *topology.Terms) (topology.Facts, error) {
+// withTerms adds the segments of the cluster to facts, in the form that CreateVolume needs. If no node
+// is selected, it also adds the topology keys of all nodes. It fails if the labels for the keys have
+// not been listed yet.
+func (x *Index) withTerms(req topology.Request, facts topology.Facts) (topology.Facts, error) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	if req.SelectedNode == "" {
+		facts.Keys = x.table.registeredKeys()
+		facts.Keyless = x.table.keyless()
+	}
+
 	switch {
-	case x.listedKeys == nil || !x.csiNodesSynced:
+	case !x.hasListed():
 		return facts, errNotSynced
 	case !hasAll(x.listedKeys, facts.Keys):
 		return facts, fmt.Errorf("the labels of the nodes for the topology keys [%s] are being read",
 			strings.Join(facts.Keys, " "))
+	case req.SelectedNode == "":
+		facts.Terms = x.table.allTerms()
+	case facts.Admitted:
+		facts.Terms = x.table.filteredTerms(facts.Keys, req.AllowedTopologies)
+	default:
+		facts.Terms = x.table.termsOf(facts.Keys)
 	}
-	facts.Terms = terms()
 	return facts, nil
+}
+
+// hasListed reports whether both Nodes and CSINodes have been listed. The caller must hold mu.
+func (x *Index) hasListed() bool { return x.listedKeys != nil && x.csiNodesSynced }
+
+// cachedNode is what the caches have about a node at one moment.
+type cachedNode struct {
+	member topology.Member
+	// listed reports that both Nodes and CSINodes have been listed.
+	listed bool
+	// complete reports that the caches have the Node, its CSINode, and the labels for its topology keys.
+	complete bool
+}
+
+func (x *Index) cached(node string) cachedNode {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	member := x.table.nodes[node].member()
+	return cachedNode{
+		member:   member,
+		listed:   x.hasListed(),
+		complete: member.NodeExists && member.CSINodeExists && hasAll(x.listedKeys, member.Keys),
+	}
 }
 
 // readMember returns a node's topology. It asks the API server if the caches are incomplete.
 func (x *Index) readMember(ctx context.Context, node string) (topology.Member, error) {
-	x.mu.Lock()
-	member := x.table.nodes[node].member()
-	synced := x.listedKeys != nil && x.csiNodesSynced
-	isCached := member.NodeExists && member.CSINodeExists && hasAll(x.listedKeys, member.Keys)
-	x.mu.Unlock()
-
+	cached := x.cached(node)
+	member := cached.member
 	switch {
-	case !synced:
+	case !cached.listed:
 		return member, errNotSynced
-	case isCached, x.cfg.Client == nil: // An index from NewFixed has no client.
+	case cached.complete, x.cfg.Client == nil: // An index from NewFixed has no client.
 		return member, nil
 	}
 

@@ -88,9 +88,9 @@ func (x *Index) nodeStore(keys map[string]bool) cache.TransformingStore {
 	return objectStore[*metav1.PartialObjectMetadata]{
 		index: x,
 		set: func(n *metav1.PartialObjectMetadata) {
-			x.table.setNode(n.Name, true, topology.Restrict(n.Labels, isKept))
+			x.table.setNode(n.Name, topology.Restrict(n.Labels, isKept))
 		},
-		unset:  func(name string) { x.table.setNode(name, false /* exists */, topology.Segment{}) },
+		unset:  func(name string) { x.table.removeNode(name) },
 		exists: func(n record) bool { return n.nodeExists },
 		afterList: func() {
 			close(x.nextListDone) // This wakes the requests that wait for labels.
@@ -114,9 +114,13 @@ func (x *Index) csiNodeStore() cache.TransformingStore {
 		index: x,
 		set: func(n *storagev1.CSINode) {
 			entry := x.driverEntry(n)
-			x.table.setCSINode(n.Name, true, entry != nil, topology.KeySet(keysOf(entry)))
+			x.table.setCSINode(n.Name, csiNodeState{
+				exists:     true,
+				registered: entry != nil,
+				keys:       topology.KeySet(keysOf(entry)),
+			})
 		},
-		unset:     func(name string) { x.table.setCSINode(name, false /* exists */, false /* registered */, nil) },
+		unset:     func(name string) { x.table.setCSINode(name, csiNodeState{}) },
 		exists:    func(n record) bool { return n.csiNodeExists },
 		afterList: func() { x.csiNodesSynced = true },
 		trim: func(n *storagev1.CSINode) any {

@@ -77,24 +77,39 @@ func newTable() *table {
 	}
 }
 
-// setNode stores the topology labels of a Node. exists is false if the Node was deleted.
-func (t *table) setNode(name string, exists bool, labels topology.Segment) {
+// setNode stores the labels of a Node.
+func (t *table) setNode(name string, labels topology.Segment) {
 	node := t.nodes[name]
-	node.nodeExists = exists
+	node.nodeExists = true
 	node.labels = labels
 	t.put(name, node)
 }
 
-// setCSINode stores the driver's registration in a CSINode. exists is false if the CSINode was
-// deleted. keys must be sorted and unique, as topology.KeySet returns them.
-func (t *table) setCSINode(name string, exists, registered bool, keys []string) {
+// removeNode forgets a deleted Node, but not its CSINode.
+func (t *table) removeNode(name string) {
+	node := t.nodes[name]
+	node.nodeExists = false
+	node.labels = topology.Segment{}
+	t.put(name, node)
+}
+
+// csiNodeState is what a CSINode says about the driver. The zero value stands for a deleted CSINode.
+type csiNodeState struct {
+	exists     bool
+	registered bool
+	// keys must be sorted and unique, as topology.KeySet returns them.
+	keys []string
+}
+
+// setCSINode stores the driver's registration in a CSINode.
+func (t *table) setCSINode(name string, state csiNodeState) {
 	node := t.nodes[name]
 	oldSet := node.set
-	node.csiNodeExists = exists
-	node.registered = registered
+	node.csiNodeExists = state.exists
+	node.registered = state.registered
 	node.set = nil
 
-	if len(keys) > 0 {
+	if keys := state.keys; len(keys) > 0 {
 		id := setID(keys)
 		if t.sets[id] == nil {
 			t.sets[id] = &keySet{keys: keys}
