@@ -13,7 +13,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -77,7 +76,7 @@ func (w *snapshotSources) deleteClaim(claim *corev1.PersistentVolumeClaim) {
 }
 
 // startSweeping runs a controller with a sweep interval of 50 ms.
-func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.Outstanding) {
+func (w *snapshotSources) startSweeping(driver string) {
 	w.Helper()
 	caches := startInformers(w.T, w.clients, driver)
 	if w.hasGrant {
@@ -89,7 +88,6 @@ func (w *snapshotSources) startSweeping(driver string, creates snapshotprotect.O
 	controller, err := snapshotprotect.New(snapshotprotect.Config{
 		Claims: caches, Client: w.clients.Core, Snapshots: w.clients.Snapshot,
 		Discovery: w.clients.Core.Discovery(), Driver: driver, Grants: caches.Grants, Interval: 50 * time.Millisecond,
-		Outstanding: creates, //nolint:staticcheck // it must keep working for programs that set it
 	})
 	if err != nil {
 		w.Fatal(err)
@@ -104,7 +102,7 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	otherNamespace, ungranted := newNamespace(t, w.clients.Core), newNamespace(t, w.clients.Core)
 	controlplane.Shared(t).Grant(t, w.ns, otherNamespace)
 	w.hasGrant = true
-	for _, name := range []string{"leftover", "used", "used-remotely", "named-remotely", "shared", "in-flight"} {
+	for _, name := range []string{"leftover", "used", "used-remotely", "named-remotely", "shared"} {
 		w.createSnapshot(name, w.ns)
 	}
 	w.createSnapshot("foreign", "other")
@@ -117,10 +115,7 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 		FromAbroad(wellknown.GroupSnapshot, wellknown.KindSnapshot, w.ns, "used-remotely").Obj())
 	createClaim(t, w.clients, fixture.Claim("remote").Namespace(ungranted).Class(w.ns).For("other").
 		FromAbroad(wellknown.GroupSnapshot, wellknown.KindSnapshot, w.ns, "named-remotely").Obj())
-	creates := &outstanding{}
-	key := source.SnapshotKey(w.ns, "in-flight")
-	creates.key.Store(&key)
-	w.startSweeping(w.ns, creates)
+	w.startSweeping(w.ns)
 
 	await.Until(t, "leftover released", func() bool { return !w.isProtected("leftover") })
 	await.Until(t, "contentless released", func() bool { return !w.isProtected("contentless") })
@@ -135,7 +130,7 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	// When this snapshot is released, a complete sweep has passed.
 	w.createSnapshot("later", w.ns)
 	await.Until(t, "later released", func() bool { return !w.isProtected("later") })
-	for _, name := range []string{"used", "used-remotely", "shared", "in-flight", "foreign"} {
+	for _, name := range []string{"used", "used-remotely", "shared", "foreign"} {
 		if !w.isProtected(name) {
 			t.Errorf("snapshot %s was released", name)
 		}
@@ -143,8 +138,7 @@ func TestOrphanedProtectionIsRemoved(t *testing.T) {
 	bind(second)
 	w.deleteClaim(used)
 	w.deleteClaim(remote)
-	creates.key.Store(nil)
-	for _, name := range []string{"used", "used-remotely", "shared", "in-flight"} {
+	for _, name := range []string{"used", "used-remotely", "shared"} {
 		await.Until(t, name+" released", func() bool { return !w.isProtected(name) })
 	}
 	if !w.isProtected("foreign") {
@@ -161,7 +155,7 @@ func TestSnapshotIsReleasedAfterTheRestore(t *testing.T) {
 	if err := w.clients.Snapshot.SnapshotV1().VolumeSnapshots(w.ns).Delete(t.Context(), "s", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	w.startSweeping(w.ns, nil)
+	w.startSweeping(w.ns)
 	w.createSnapshot("leftover", w.ns)
 	await.Until(t, "a sweep has passed", func() bool { return !w.isProtected("leftover") })
 	if !w.isProtected("s") {

@@ -5,13 +5,10 @@ import (
 	"context"
 	"encoding/json"
 
-	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	snapclientset "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/client-go/rest"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
 )
 
@@ -25,19 +22,7 @@ const acceptMetadata = runtime.ContentTypeProtobuf + ";as=PartialObjectMetadataL
 // The list comes from the API server's watch cache, because decoding custom resources from etcd is
 // expensive. A list with resourceVersion=0 has no pages, so the response is decoded as it arrives.
 func eachSnapshot(ctx context.Context, snapshots snapclientset.Interface, visit func(*metav1.ObjectMeta)) error {
-	client, _ := snapshots.SnapshotV1().RESTClient().(*rest.RESTClient)
-	if client == nil { // A fake clientset has only the typed methods.
-		for snapshot, err := range cluster.Items[snapv1.VolumeSnapshot](
-			ctx, snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List,
-		) {
-			if err != nil {
-				return err
-			}
-			visit(&snapshot.ObjectMeta)
-		}
-		return nil
-	}
-
+	client := snapshots.SnapshotV1().RESTClient()
 	stream, err := client.Get().Resource("volumesnapshots").Param("resourceVersion", "0").
 		SetHeader("Accept", acceptMetadata).Stream(ctx)
 	if err != nil {

@@ -21,9 +21,8 @@ import (
 // candidate is a VolumeSnapshot that has the finalizer of a restore, although no PVC is known to be
 // waiting for a volume from it.
 type candidate struct {
-	name      types.NamespacedName
-	uid       types.UID
-	deletedAt *metav1.Time
+	name types.NamespacedName
+	uid  types.UID
 }
 
 // key is the source.Key of the claims that are restored from the snapshot.
@@ -74,9 +73,8 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 			return
 		}
 		candidate := candidate{
-			name:      types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
-			uid:       snapshot.UID,
-			deletedAt: snapshot.DeletionTimestamp,
+			name: types.NamespacedName{Namespace: snapshot.Namespace, Name: snapshot.Name},
+			uid:  snapshot.UID,
 		}
 		// After an error, the snapshot stays a candidate, so that release checks again and reports it.
 		if inUse, err := c.knownInUse(ctx, candidate); err != nil || !inUse {
@@ -89,26 +87,19 @@ func (c *Controller) candidates(ctx context.Context) ([]candidate, error) {
 	return found, nil
 }
 
-// knownInUse reports whether a cached claim, or a restore that this process has begun, uses the
-// snapshot. It sends no request for claims.
+// knownInUse reports whether a cached claim uses the snapshot. It sends no request for claims.
 func (c *Controller) knownInUse(ctx context.Context, candidate candidate) (inUse bool, err error) {
 	err = loop.Guard(ctx, component, func() error {
-		hold, err := c.users().Hold(candidate.key(), candidate.deletedAt)
+		hold, err := c.users().Hold(candidate.key(), nil)
 		inUse = hold.Held()
 		return err
 	})
 	return inUse, err
 }
 
-// users returns the rules that decide whether a snapshot is still in use. A restore whose claim is
-// deleted (an orphan) counts only if one of the deprecated fields of Config is set.
+// users returns the rules that decide whether a snapshot is still in use.
 func (c *Controller) users() protection.Users {
-	users := protection.Users{Claims: c.cfg.Claims.ClaimsBySource, Grants: c.cfg.Grants, OrphanLimit: c.cfg.OrphanLimit}
-	users.IgnoreOrphans = c.cfg.Outstanding == nil && c.cfg.OrphanLimit == 0
-	if c.cfg.Outstanding != nil {
-		users.Operations = c.cfg.Outstanding.ForSource
-	}
-	return users
+	return protection.Users{Claims: c.cfg.Claims.ClaimsBySource, Grants: c.cfg.Grants, IgnoreOrphans: true}
 }
 
 // usage has the keys of the data sources that claims need or may need. The value is nil if a claim
@@ -136,8 +127,7 @@ func (u usage) add(claim *corev1.PersistentVolumeClaim, grants source.Grants) {
 	needingClaim, err := source.InUse([]*corev1.PersistentVolumeClaim{claim}, grants)
 	switch _, known := u[key]; {
 	case key == "", claim.DeletionTimestamp != nil:
-		// The claim has no PVC or snapshot as its source, or is being deleted. A claim that is being
-		// deleted holds its source at most for a time, which knownInUse decides.
+		// The claim has no PVC or snapshot as its source, or is being deleted, and so holds none.
 	case needingClaim != nil:
 		u[key] = nil
 	case err != nil && !known:

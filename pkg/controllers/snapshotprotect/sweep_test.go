@@ -44,11 +44,6 @@ func (c cacheOf) ClaimsBySource(key string) []*corev1.PersistentVolumeClaim {
 	return found
 }
 
-// creates are the keys of the sources that outstanding creates read.
-type creates map[string]bool
-
-func (c creates) ForSource(key string) bool { return c[key] }
-
 // protectedSnapshot is "default/s" with our finalizer between two others, bound to content "content".
 func protectedSnapshot() *fixture.SnapshotBuilder {
 	return fixture.Snapshot("s").UID("s").Finalizer("a", wellknown.FinalizerSnapshotSource, foreign).Ready("content", "1Gi")
@@ -76,8 +71,9 @@ type world struct {
 	cached    cacheOf // claims of the cache
 	live      []*corev1.PersistentVolumeClaim
 	snapshots []runtime.Object
-	creates   creates
 	grants    source.Grants
+	// cutOff is the number of bytes that are lost at the end of each list of snapshots.
+	cutOff int
 
 	client *fakeapi.Server
 	snap   *snapfake.Clientset
@@ -97,8 +93,8 @@ func (w *world) controller(t *testing.T) *Controller {
 		{GroupVersion: groupVersion, APIResources: []metav1.APIResource{{Name: "volumesnapshots", Kind: wellknown.KindSnapshot}}},
 	}}}
 	c, err := New(Config{
-		Claims: w.cached, Client: w.client, Snapshots: w.snap, Discovery: w.disc, Driver: driver,
-		Grants: w.grants, Outstanding: w.creates, OrphanLimit: time.Hour, Interval: 5 * time.Minute,
+		Claims: w.cached, Client: w.client, Snapshots: listingMetadata{Interface: w.snap, cutOff: w.cutOff}, Discovery: w.disc, Driver: driver,
+		Grants: w.grants, Interval: 5 * time.Minute,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -156,21 +152,17 @@ func TestSweep(t *testing.T) {
 	gone := protectedSnapshot().Obj()
 	gone.Status = nil
 	leaving := fixture.Claim("c").FromSnapshot("s").Terminating().Obj()
-	orphan := creates{source.SnapshotKey("default", "s"): true}
-	deleted := func(ago time.Duration) []runtime.Object {
-		snapshot := protectedSnapshot().Obj()
-		snapshot.DeletionTimestamp = new(metav1.NewTime(time.Now().Add(-ago)))
-		return []runtime.Object{snapshot, content(driver)}
-	}
+	deleted := []runtime.Object{protectedSnapshot().Terminating().Obj(), content(driver)}
 	for name, tc := range map[string]struct {
 		world
 		want bool
 	}{
-		"nobody needs it":                        {world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}, true},
-		"just deleted, an orphan holds it":       {world{creates: orphan, snapshots: deleted(0)}, false},
-		"after the limit an orphan does not":     {world{creates: orphan, snapshots: deleted(time.Hour)}, true},
-		"nor does a claim that is being deleted": {world{cached: cacheOf{leaving}, live: claims{leaving}, snapshots: deleted(time.Hour)}, true},
-		"but a living claim does":                {world{live: claims{pending}, snapshots: deleted(time.Hour)}, false},
+		"nobody needs it": {world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}, true},
+		"a claim that is being deleted does not need it": {world{
+			cached: cacheOf{leaving}, live: claims{leaving}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
+		}, true},
+		"it and its claim are being deleted":               {world{cached: cacheOf{leaving}, live: claims{leaving}, snapshots: deleted}, true},
+		"it is being deleted, and a living claim needs it": {world{live: claims{pending}, snapshots: deleted}, false},
 		"a pending claim needs it, says the cache": {world{
 			cached: cacheOf{pending}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
 		}, false},
@@ -197,9 +189,6 @@ func TestSweep(t *testing.T) {
 		"nor does one where the gate is off": {world{
 			cached: cacheOf{abroad}, live: claims{abroad}, snapshots: []runtime.Object{protectedSnapshot().Terminating().Obj(), content(driver)},
 		}, true},
-		"a create whose claim is gone needs it": {world{
-			creates: creates{source.SnapshotKey("default", "s"): true}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
-		}, false},
 		"it belongs to another driver":            {world{snapshots: []runtime.Object{protectedSnapshot().Obj(), content("other.test")}}, false},
 		"its content is gone":                     {world{snapshots: []runtime.Object{protectedSnapshot().Obj()}}, true},
 		"it never had a content":                  {world{snapshots: []runtime.Object{gone}}, true},
@@ -279,10 +268,10 @@ func TestLiveSnapshotIsChecked(t *testing.T) {
 	}
 	t.Run("a restore has begun meanwhile", func(t *testing.T) {
 		t.Parallel()
-		w := &world{creates: creates{}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}
+		w := &world{cached: cacheOf{fixture.Claim("earlier").Obj()}, snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)}}
 		c := w.controller(t)
 		w.snap.PrependReactor("get", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) {
-			w.creates[source.SnapshotKey("default", "s")] = true
+			w.cached[0] = fixture.Claim("c").FromSnapshot("s").Obj()
 			return false, nil, nil
 		})
 		if err := c.sweep(t.Context(), t.Context()); err != nil {
@@ -469,25 +458,15 @@ func (w *world) protectedIn(t *testing.T) []string {
 	return namespaces
 }
 
-// The snapshots of the first page are processed.
-func TestListFailsAfterTheFirstPage(t *testing.T) {
+// The snapshots that have arrived are processed.
+func TestListBreaksOff(t *testing.T) {
 	t.Parallel()
-	w := &world{snapshots: others("a")}
-	c := w.controller(t)
-	pages := 0
-	w.snap.PrependReactor("list", "volumesnapshots", func(clienttesting.Action) (bool, runtime.Object, error) {
-		if pages++; pages > 1 {
-			return true, nil, apierrors.NewResourceExpired("the continue token is too old")
-		}
-		page := &snapv1.VolumeSnapshotList{Items: []snapv1.VolumeSnapshot{*w.snapshots[1].(*snapv1.VolumeSnapshot)}}
-		page.Continue = "more"
-		return true, page, nil
-	})
-	if err := c.sweep(t.Context(), t.Context()); !apierrors.IsResourceExpired(err) {
-		t.Errorf("error %v", err)
+	w := &world{snapshots: others("a", "b"), cutOff: 10}
+	if err := w.controller(t).sweep(t.Context(), t.Context()); err == nil {
+		t.Error("the sweep has not noticed that the list is incomplete")
 	}
 	if got := w.stripped(t); len(got) != 1 {
-		t.Errorf("stripped %v, want the one of the first page", got)
+		t.Errorf("stripped %v, want the one that has arrived", got)
 	}
 }
 
@@ -566,25 +545,5 @@ func panicIn(namespace string) clienttesting.ReactionFunc {
 			panic("namespace " + namespace)
 		}
 		return false, nil, nil
-	}
-}
-
-// The deprecated fields are set in all other tests.
-func TestOrphanHoldsNoSnapshotByDefault(t *testing.T) {
-	t.Parallel()
-	leaving := fixture.Claim("c").FromSnapshot("s").Terminating().Obj()
-	for limit, want := range map[time.Duration]int{0: 1, time.Hour: 0} {
-		w := world{
-			cached: cacheOf{leaving}, live: []*corev1.PersistentVolumeClaim{leaving},
-			snapshots: []runtime.Object{protectedSnapshot().Obj(), content(driver)},
-		}
-		c := w.controller(t)
-		c.cfg.Outstanding, c.cfg.OrphanLimit = nil, limit
-		if err := c.sweep(t.Context(), t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		if got := len(w.stripped(t)); got != want {
-			t.Errorf("with OrphanLimit %s, %d snapshots lose the finalizer, want %d", limit, got, want)
-		}
 	}
 }
