@@ -35,7 +35,7 @@ func (s *Store) SetCleanup(ctx context.Context, claim types.UID, cleanup Cleanup
 	s.unlock()
 
 	if e != nil && cleanup != previous {
-		s.await(ctx, e, false /* isFirstCall */, func(error) {})
+		s.await(ctx, e, continuing, func(error) {})
 	}
 	return previous
 }

@@ -143,12 +143,8 @@ func firstTerm(requirement *csi.TopologyRequirement) *csi.TopologyRequirement {
 	return &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
 }
 
-// Decode is the reverse of Encode. It returns ErrOtherLease if the text names another Lease UID.
-func Decode(text string, leaseUID types.UID) (Operation, error) {
-	return Reader{}.decode(text, leaseUID)
-}
-
-// decode is like Decode, but omits the Request if it exceeds the Reader's limit.
+// decode is the reverse of Encode, but omits the Request if it exceeds the Reader's limit. It returns
+// ErrOtherLease if the text names another Lease UID.
 func (r Reader) decode(text string, leaseUID types.UID) (Operation, error) {
 	var h header
 	if err := json.Unmarshal([]byte(text), &h); err != nil {

@@ -20,7 +20,7 @@ func TestStoredCompressedRequestIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	got, err := Decode(string(stored), leaseUID)
+	got, err := (Reader{}).decode(string(stored), leaseUID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestOnlyAReaderWithALimitOmitsALongRequest(t *testing.T) {
 	if err != nil || !proto.Equal(inSidecar.Request, op.Request) {
 		t.Errorf("the sidecar doesn't get the whole request: %v", err)
 	}
-	if released := RecordsOf(leases)[0]; released.Err != nil || !proto.Equal(released.Operation.Request, op.Request) {
+	if released := (Reader{}).RecordsOf(leases)[0]; released.Err != nil || !proto.Equal(released.Operation.Request, op.Request) {
 		t.Errorf("RecordsOf doesn't return the whole request: %v", released.Err)
 	}
 

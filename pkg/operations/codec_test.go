@@ -133,7 +133,7 @@ func TestGolden(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		op, err := Decode(string(stored), leaseUID)
+		op, err := (Reader{}).decode(string(stored), leaseUID)
 		if err != nil {
 			t.Fatalf("%s: %v", file, err)
 		}
@@ -175,7 +175,7 @@ func TestLongTopologyIsReduced(t *testing.T) {
 		terms = append(terms, &csi.Topology{Segments: map[string]string{"topology.example.com/host": fmt.Sprintf("host-%d.%s", i, strings.Repeat("x", 40))}})
 	}
 	op.Request.AccessibilityRequirements = &csi.TopologyRequirement{Requisite: terms, Preferred: terms[7:]}
-	got, err := Decode(mustEncode(t, op), leaseUID)
+	got, err := (Reader{}).decode(mustEncode(t, op), leaseUID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func TestLongTopologyIsReduced(t *testing.T) {
 		t.Error("the request was changed")
 	}
 	op.Request.AccessibilityRequirements = &csi.TopologyRequirement{Requisite: terms}
-	if got, err = Decode(mustEncode(t, op), leaseUID); err != nil {
+	if got, err = (Reader{}).decode(mustEncode(t, op), leaseUID); err != nil {
 		t.Fatal(err)
 	}
 	want.Request.AccessibilityRequirements = &csi.TopologyRequirement{Requisite: terms[:1], Preferred: terms[:1]}
@@ -233,7 +233,7 @@ func TestLongRequestIsCompressed(t *testing.T) {
 	if len(text) > 4000 || !strings.Contains(text, "requestGzip") {
 		t.Errorf("%d bytes, want the request compressed", len(text))
 	}
-	got, err := Decode(text, leaseUID)
+	got, err := (Reader{}).decode(text, leaseUID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func TestDecodeErrors(t *testing.T) {
 		"secrets":               {strings.Replace(text, `"request":{`, `"request":{"secrets":{"a":"b"},`, 1), `unknown field "secrets"`},
 		"request too long":      {bomb, "longer than"},
 	} {
-		if _, err := Decode(tc.text, leaseUID); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := (Reader{}).decode(tc.text, leaseUID); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
 	}
@@ -311,7 +311,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		op, err := Decode(text, leaseUID)
+		op, err := (Reader{}).decode(text, leaseUID)
 		if err != nil {
 			return
 		}
@@ -322,7 +322,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			t.Fatalf("encode the decoded operation: %v", err)
 		}
-		got, err := Decode(again, leaseUID)
+		got, err := (Reader{}).decode(again, leaseUID)
 		if err != nil {
 			t.Fatalf("decode the encoded operation: %v", err)
 		}

@@ -99,7 +99,7 @@ func crash(t *testing.T, random *rand.Rand) {
 			idle = slices.DeleteFunc(idle, func(uid types.UID) bool {
 				switch random.IntN(6) {
 				case 0:
-					p.End(uid)
+					p.finish(uid)
 					delete(mayRun, uid)
 				case 1:
 					writing[uid] = p.write(ctx, uid, true)
@@ -134,11 +134,11 @@ func crash(t *testing.T, random *rand.Rand) {
 		}
 	}
 	for uid := range found {
-		p.End(uid)
+		p.finish(uid)
 	}
 	pass(time.Minute)
 	for _, uid := range p.took() {
-		p.End(uid)
+		p.finish(uid)
 	}
 	pass(time.Minute)
 	for name, uid := range a.content() {

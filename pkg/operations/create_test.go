@@ -15,7 +15,7 @@ import (
 // decodeStrictly reads the record as releases do that know no record without the UID of its Lease.
 func (a *api) decodeStrictly(name string) error {
 	lease := a.lease(name)
-	_, err := Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
+	_, err := (Reader{}).decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
 	return err
 }
 
@@ -77,16 +77,16 @@ func TestUnansweredCreateCountsAsARecord(t *testing.T) {
 			if got, _ := p.record("a"); got.State != Unprotected {
 				t.Fatalf("%+v, want Unprotected", got)
 			}
-			p.End("a")
-			if p.Ended("a") {
+			p.finish("a")
+			if p.mayDelete("a") {
 				t.Error("the deletion does not wait")
 			}
-			if pass(time.Hour); p.Retain("pvc-a") == nil {
+			if pass(time.Hour); p.ClearForRetention("pvc-a") == nil {
 				t.Error("Retain succeeds while the record may exist")
 			}
 			a.failVerbs(errQuota, "create")
 			pass(3 * retryMax)
-			if err := p.Retain("pvc-a"); err != nil || a.content()[slot0] != "" {
+			if err := p.ClearForRetention("pvc-a"); err != nil || a.content()[slot0] != "" {
 				t.Errorf("Retain: %v; the Leases contain %v", err, a.content())
 			}
 		})
@@ -98,7 +98,7 @@ func TestNoRightToUpdate(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		a.failVerbs(errRights, "update")
 		p.leaveFree("a")
-		if got, took := p.record("b"); got.State != Unprotected || took != 0 || !p.Ended("a") {
+		if got, took := p.record("b"); got.State != Unprotected || took != 0 || !p.mayDelete("a") {
 			t.Errorf("%+v after %s, or the deletion waits", got, took)
 		}
 		a.wantContent(t, map[string]string{slot0: "a"})

@@ -24,17 +24,14 @@ type waitingDeletion struct {
 	timer *time.Timer
 }
 
-// Ended reports whether the claim's volume may be deleted. That is the case once this process has
-// ended the claim's operation, and either no Lease contains it or the Store has given up waiting for
-// that. With Config.ReadOnly, the result is always true.
+// ClearForDeletion speeds up the writes that clear the records of the claim's volume, and reports
+// whether the volume may be deleted. That is the case once this process has ended the operation, and
+// either no Lease contains it or the Store has given up waiting for that. The claim's operations for
+// other volume names don't count. With Config.ReadOnly, the result is always true.
 //
-// Ended doesn't end the operation. If it returns false, the Store remembers when the wait began, and
-// calls Listener.Changed when the result may have changed.
-func (s *Store) Ended(claim types.UID) bool { return s.VolumeEnded(claim, "") }
-
-// VolumeEnded is like Ended, but ignores the claim's operations for other volume names. An empty
-// name matches any volume.
-func (s *Store) VolumeEnded(claim types.UID, volumeName string) bool {
+// ClearForDeletion doesn't end the operation. If it returns false, the Store remembers when the wait
+// began, and calls Listener.Changed when the result may have changed.
+func (s *Store) ClearForDeletion(claim types.UID, volumeName string) (mayDelete bool) {
 	s.mu.Lock()
 	defer s.unlock()
 
@@ -89,7 +86,7 @@ func (s *Store) forgetDeletions() {
 // clear them. since is when the deletion began to wait. The caller must hold mu.
 func (s *Store) prepareDeletion(claim types.UID, volume string, since, now time.Time) (deadline time.Time) {
 	matches := func(record recordSummary) bool {
-		return record.claim == claim && (volume == "" || record.volume == volume)
+		return record.claim == claim && record.volume == volume
 	}
 
 	switch e := s.entries[claim]; {
@@ -113,8 +110,8 @@ func (s *Store) prepareDeletion(claim types.UID, volume string, since, now time.
 			deadline = later(deadline, other.op.Progress.EndsAt)
 		case slices.ContainsFunc(slot.possibleRecords, matches):
 			// Wait until the record may be cleared (holdUntil), and then for the write that clears
-			// it. Unlike in Retain, the wait for that write is limited, because a volume that is
-			// recreated after a crash loses no data.
+			// it. Unlike in ClearForRetention, the wait for that write is limited, because a volume
+			// that is recreated after a crash loses no data.
 			s.scheduleUrgently(slot)
 			giveUpAt := s.outageOf(slot).deadline(later(since, slot.holdUntil()), now, maxWait)
 			deadline = later(deadline, later(giveUpAt, slot.holdUntil()))
@@ -130,10 +127,10 @@ func (s *Store) wakeDeletion(claim types.UID) {
 	}
 }
 
-// Retain clears the records of a volume whose reclaim policy was changed to Retain. It returns an
-// error for as long as a record with the old policy may remain, with no time limit. If such a record
-// outlived the PersistentVolume, a later process would repeat its request and delete the data.
-func (s *Store) Retain(name string) error {
+// ClearForRetention clears the records of a volume whose reclaim policy was changed to Retain. It
+// returns an error for as long as a record with the old policy may remain, with no time limit. If such
+// a record outlived the PersistentVolume, a later process would repeat its request and delete the data.
+func (s *Store) ClearForRetention(name string) error {
 	s.mu.Lock()
 	defer s.unlock()
 

@@ -45,7 +45,7 @@ func TestWorkWithoutRoleWaitsForOneSearch(t *testing.T) {
 
 		pass(2 * time.Minute)
 		a.counts()
-		if !p.Ended("deleted") {
+		if !p.mayDelete("deleted") {
 			t.Error("the deletion waits for the search")
 		}
 		pass(2 * time.Millisecond)

@@ -36,5 +36,5 @@
 //   - outage.go tracks failed requests, and decides when to stop waiting for a record.
 //   - denied.go slows down the searches while RBAC denies them.
 //
-// metrics.go counts the operations, and deprecated.go keeps released names working.
+// metrics.go counts the operations.
 package operations

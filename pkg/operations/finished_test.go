@@ -22,7 +22,7 @@ func (p *process) hold(uid string) time.Time {
 
 func (a *api) wantFinished(t *testing.T, until time.Time) {
 	t.Helper()
-	records, err := ListByLabel(t.Context(), a, testDriver)
+	records, err := (Reader{}).ListByLabel(t.Context(), a, testDriver)
 	if err != nil || len(records) != 1 || !records[0].Finished() || !records[0].EndsAt().Equal(until) {
 		t.Errorf("listed %+v, %v; want one record that is finished and ends at %s", records, err, until)
 	}
@@ -32,7 +32,7 @@ func TestOnlyItsOwnVolumeWaitsForAnOperation(t *testing.T) {
 	withProcess(t, func(t *testing.T, _ *api, p *process) {
 		p.begin("a")
 		for _, when := range []string{"open", "finished"} {
-			if p.VolumeEnded("a", "pvc-a") || !p.VolumeEnded("a", "earlier") {
+			if p.ClearForDeletion("a", "pvc-a") || !p.ClearForDeletion("a", "earlier") {
 				t.Errorf("%s: want that only the volume of the operation waits", when)
 			}
 			p.EndAt("a", time.Now().Add(time.Minute))
@@ -40,7 +40,7 @@ func TestOnlyItsOwnVolumeWaitsForAnOperation(t *testing.T) {
 		pass(time.Minute - time.Second)
 		p.changed()
 		pass(time.Second)
-		if len(p.changed()) == 0 || !p.VolumeEnded("a", "pvc-a") {
+		if len(p.changed()) == 0 || !p.ClearForDeletion("a", "pvc-a") {
 			t.Error("the waiting deletion was not woken")
 		}
 	})
@@ -60,7 +60,7 @@ func TestFinishedRecordSurvivesRestarts(t *testing.T) {
 			}
 			p.EndAt("a", endsAt)
 			synctest.Wait()
-			if p.Ended("a") {
+			if p.mayDelete("a") {
 				t.Error("the deletion is not held back")
 			}
 		}
@@ -77,11 +77,11 @@ func TestFinishedRecordOfAnotherProcessDelaysTheDeletion(t *testing.T) {
 		p.VolumeSaved("pvc-a")
 		pass(time.Until(until) - time.Second)
 		a.wantFinished(t, until)
-		if p.Ended("a") {
+		if p.mayDelete("a") {
 			t.Error("the deletion is not held back")
 		}
 		pass(time.Second)
-		if !p.Ended("a") {
+		if !p.mayDelete("a") {
 			t.Error("the deletion is still held back")
 		}
 	})
@@ -97,12 +97,12 @@ func TestFinishedRecordIsEndedByHand(t *testing.T) {
 		inBubble(t, name, func(t *testing.T, a *api) {
 			p := start(t, a, "me", nil)
 			p.hold("a")
-			if p.Ended("a") {
+			if p.mayDelete("a") {
 				t.Error("the deletion is not held back")
 			}
 			end(a)
 			pass(renewEvery)
-			if len(p.changed()) == 0 || !p.Ended("a") || a.content()[slot0] != "" {
+			if len(p.changed()) == 0 || !p.mayDelete("a") || a.content()[slot0] != "" {
 				t.Errorf("the deletion is still held back, the Leases contain %v", a.content())
 			}
 		})

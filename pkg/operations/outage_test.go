@@ -47,8 +47,8 @@ func TestFailOpen(t *testing.T) {
 				if waited += took; got.State != Unprotected || !errors.Is(got.Err, tc.err) {
 					t.Fatalf("claim %d: %+v, want Unprotected with the cause", i, got)
 				}
-				p.End(types.UID(fmt.Sprint(i)))
-				if mayWait := tc.wait > 0 && i < int(maxWait/time.Second); !p.Ended(types.UID(fmt.Sprint(i))) && !mayWait {
+				p.finish(types.UID(fmt.Sprint(i)))
+				if mayWait := tc.wait > 0 && i < int(maxWait/time.Second); !p.mayDelete(types.UID(fmt.Sprint(i))) && !mayWait {
 					t.Fatalf("the deletion for claim %d waits", i)
 				}
 				pass(time.Second)
@@ -109,11 +109,11 @@ func TestQuota(t *testing.T) {
 		if got, _ := p.record("b"); got.State != Unprotected {
 			t.Errorf("%+v, want Unprotected", got)
 		}
-		p.End("a")
+		p.finish("a")
 		if got := p.Rewrite(t.Context(), operation("b")); got.State != Recorded {
 			t.Errorf("the retry: %+v, want Recorded", got)
 		}
-		p.End("b")
+		p.finish("b")
 		pass(2 * clearAfter)
 		a.wantContent(t, map[string]string{})
 	})
@@ -125,7 +125,7 @@ func TestFreeLeasesStay(t *testing.T) {
 			a.failVerbs(errRights, verb)
 			p := start(t, a, "me", nil)
 			p.begin("a")
-			p.End("a")
+			p.finish("a")
 			pass(time.Hour)
 			a.wantContent(t, map[string]string{slot0: ""})
 			if n := a.counts()["delete"]; n > 6 || p.metric("operation_leases_enabled") != 1 {
@@ -144,7 +144,7 @@ func TestLimitOfLeases(t *testing.T) {
 		if got, took := p.record("more"); got.State != Unprotected || !errors.Is(got.Err, errLimit) || took != 0 {
 			t.Errorf("%+v after %s, want Unprotected at once", got, took)
 		}
-		p.End("0")
+		p.finish("0")
 		p.begin("next")
 	})
 }
@@ -156,9 +156,9 @@ func TestRecordThatCannotBeCleared(t *testing.T) {
 			p := start(t, a, "me", nil)
 			p.begin("a")
 			a.failVerbs(err, "update")
-			p.End("a")
+			p.finish("a")
 			start := time.Now()
-			for !p.Ended("a") {
+			for !p.mayDelete("a") {
 				for synctest.Wait(); len(p.changed()) == 0 && time.Since(start) < time.Hour; {
 					pass(retryStart)
 				}
@@ -167,11 +167,11 @@ func TestRecordThatCannotBeCleared(t *testing.T) {
 				t.Errorf("the deletion has waited %s, want %s", took, wait)
 			}
 			pass(time.Hour)
-			if got := p.Retain("pvc-a"); !errors.Is(got, err) {
+			if got := p.ClearForRetention("pvc-a"); !errors.Is(got, err) {
 				t.Errorf("Retain: %v, want the cause", got)
 			}
 			a.setFail(nil)
-			if pass(retryMax); p.Retain("pvc-a") != nil {
+			if pass(retryMax); p.ClearForRetention("pvc-a") != nil {
 				t.Error("Retain fails after the record is cleared")
 			}
 		})
@@ -182,7 +182,7 @@ func TestReadOnlyNeverWaits(t *testing.T) {
 	inBubble(t, "for the search", func(t *testing.T, a *api) {
 		a.latency = time.Hour
 		p := start(t, a, "me", func(c *Config) { c.ReadOnly = true })
-		if got, took := p.record("a"); got != (Status{State: Unprotected}) || took != 0 || !p.Ended("b") {
+		if got, took := p.record("a"); got != (Status{State: Unprotected}) || took != 0 || !p.mayDelete("b") {
 			t.Errorf("%+v after %s, or a deletion waits", got, took)
 		}
 	})

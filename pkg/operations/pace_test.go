@@ -18,7 +18,7 @@ func (p *process) beginAll(a *api, prefix string, n, rounds int, length time.Dur
 	a.setLatency(length)
 	a.counts()
 	for i := range n {
-		p.Begin(operation(fmt.Sprint(prefix, i)))
+		p.startWorker(fmt.Sprint(prefix, i))
 	}
 	synctest.Wait()
 	for range rounds {
@@ -66,7 +66,7 @@ func TestSlowWritesAreWaitedForOnce(t *testing.T) {
 			if p.metric("operations_in_flight") != 1 || p.metric("operation_leases_enabled") != 0 {
 				t.Errorf("claim %d: want a late record, and a gauge that shows it", i)
 			}
-			p.End(types.UID(uid))
+			p.finish(types.UID(uid))
 			pass(5 * time.Minute)
 		}
 		a.setLatency(0)
@@ -90,7 +90,7 @@ func TestBurstWithASlowAPIServer(t *testing.T) {
 					uid := fmt.Sprint(worker, "-", i)
 					p.record(uid)
 					time.Sleep(call)
-					p.End(types.UID(uid))
+					p.finish(types.UID(uid))
 				}
 			})
 		}

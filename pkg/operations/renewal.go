@@ -65,6 +65,6 @@ func (s *Store) Confirm(ctx context.Context, claim types.UID) {
 	s.unlock()
 
 	if needed {
-		s.await(ctx, e, false /* isFirstCall */, func(error) {})
+		s.await(ctx, e, continuing, func(error) {})
 	}
 }

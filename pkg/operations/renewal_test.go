@@ -72,7 +72,7 @@ func TestManyRecordsAreRenewedInTurn(t *testing.T) {
 	inBubble(t, "not after the others have ended", func(t *testing.T, a *api) {
 		p := withManyRecords(t, a, nil)
 		for i := range manyRecords {
-			p.End(operation(fmt.Sprint(i)).Claim.UID)
+			p.finish(operation(fmt.Sprint(i)).Claim.UID)
 		}
 		p.begin("new")
 		if within := (Record{Lease: p.LeaseOf("new")}).RenewedWithin(); within != renewEvery {

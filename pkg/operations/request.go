@@ -241,7 +241,7 @@ func (s *Store) handleFailure(req request, err error) {
 
 	if apierr.Refused(err) {
 		// A refusal proves that this request wrote nothing. After a timeout or a 5xx response,
-		// the record stays in possibleRecords, so that Retain and VolumeEnded wait for it.
+		// the record stays in possibleRecords, so that ClearForRetention and ClearForDeletion wait for it.
 		slot.possibleRecords = req.recordsBeforeRequest
 		// An earlier create may have succeeded without a response. Admission can refuse this create
 		// before the API server would report AlreadyExists, so the Lease has to be read.

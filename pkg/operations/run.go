@@ -41,7 +41,6 @@ func (s *Store) Run(ctx context.Context) {
 	loop.Restart(ctx, "operations", s.discover) // This blocks until ctx ends.
 
 	s.setSender(nil)
-	close(s.runEnded)
 	s.backgroundQueue.ShutDown()
 }
 

@@ -22,7 +22,7 @@ func TestStopDeletesFreeLeases(t *testing.T) {
 		p.begin("open")
 		p.begin("ended")
 		p.leaveFree("cleared")
-		p.End("ended")
+		p.finish("ended")
 		p.stopGracefully()
 		a.wantContent(t, map[string]string{slot0: "finished", slot1: "open"})
 	})

@@ -21,10 +21,10 @@ import (
 // Listener is notified of changes to the CreateVolume operations that a Store records in Leases.
 // Its methods must not block, but they may call the Store.
 type Listener interface {
-	// Changed is called when Stopped, Ended or VolumeEnded may return another result for the claim.
+	// Changed is called when Stopped or ClearForDeletion may return another result for the claim.
 	Changed(claim types.UID)
 	// Recovered is called for an operation that another process began and that this process must
-	// finish. The operation's state is Recovered until End is called.
+	// finish. The operation's state is Recovered until EndAt is called.
 	Recovered(op Operation)
 	// CleanupFound is called whenever a record with a Cleanup is read, even if its holder may be alive.
 	CleanupFound(op Operation)
@@ -36,8 +36,6 @@ type Listener interface {
 type Config struct {
 	// Leases is a client for the namespace of the driver. It should have a rate limiter of its own.
 	Leases coordinationclient.LeaseInterface
-	// Deprecated: Rights is not needed.
-	Rights Rights
 	// LeaseName is the name of the leader Lease, and is needed even without leader election. The
 	// names of all operation Leases begin with it.
 	LeaseName string
@@ -175,11 +173,7 @@ func (e *entry) isInLease() bool { return e.stored.operation != "" }
 // Store records CreateVolume operations in Leases, so that a later process can finish them. An
 // operation consists of all calls for one claim, until its PersistentVolume exists. The methods may
 // be called concurrently for different claims.
-type Store struct{ *store }
-
-// store has the fields of a Store. They are behind a pointer because maps and functions would make
-// Store incomparable, which would be an incompatible change of this package's API.
-type store struct {
+type Store struct {
 	cfg *Config
 	// unprotected counts the operations that went ahead without a record.
 	unprotected *prometheus.CounterVec
@@ -191,8 +185,6 @@ type store struct {
 	markReady func()
 	// answered wakes Flush after each response.
 	answered chan struct{}
-	// runEnded is closed when Run ends.
-	runEnded chan struct{}
 
 	// mu guards all of the following fields. Release it with unlock, which runs the callbacks.
 	mu sync.Mutex
@@ -224,7 +216,7 @@ type store struct {
 	// deleteFailedAt is when the deletion of a free Lease last failed, which postpones the others.
 	deleteFailedAt time.Time
 
-	// waitingDeletions holds the claims and volume names for which VolumeEnded returned false.
+	// waitingDeletions holds the claims and volume names that ClearForDeletion has told to wait.
 	waitingDeletions map[types.UID]map[string]*waitingDeletion
 	// send sends a request in a new goroutine. It is nil unless Run is running.
 	send func(request)
@@ -239,20 +231,19 @@ func New(cfg Config) (*Store, error) {
 	}
 
 	ready := make(chan struct{})
-	return &Store{&store{
+	return &Store{
 		cfg:              &cfg,
 		unprotected:      newUnprotected(),
 		backgroundQueue:  workqueue.NewTyped[*slot](),
 		ready:            ready,
 		markReady:        sync.OnceFunc(func() { close(ready) }),
 		answered:         make(chan struct{}, 1),
-		runEnded:         make(chan struct{}),
 		entries:          map[types.UID]*entry{},
 		slots:            slots{},
 		pace:             pace{alwaysLimited: cfg.SharesElectionPriority},
 		discovery:        discovery{savedVolumes: map[string]time.Time{}, searchNow: make(chan struct{}, 1)},
 		waitingDeletions: map[types.UID]map[string]*waitingDeletion{},
-	}}, nil
+	}, nil
 }
 
 // Record writes a new operation to a Lease, before its first CreateVolume call. It returns when the
@@ -260,32 +251,41 @@ func New(cfg Config) (*Store, error) {
 // another process has a record for the claim, Record adopts that record and returns Recovered.
 // delayed is called with each error that prolongs the wait.
 func (s *Store) Record(ctx context.Context, op Operation, delayed func(error)) Status {
-	e, _ := s.put(op, true /* isFirstCall */)
-	return s.await(ctx, e, true /* isFirstCall */, delayed)
+	e := s.put(op, beginning)
+	return s.await(ctx, e, beginning, delayed)
 }
 
 // Rewrite is like Record, but precedes each later CreateVolume call, and each call of a recovered
 // operation. If the Lease is up to date, Rewrite writes nothing, but may read it as Confirm does.
 func (s *Store) Rewrite(ctx context.Context, op Operation) Status {
-	e, _ := s.put(op, false /* isFirstCall */)
-	return s.await(ctx, e, false /* isFirstCall */, func(error) {})
+	e := s.put(op, continuing)
+	return s.await(ctx, e, continuing, func(error) {})
 }
 
-// put stores op in the entry of its claim. isFirstCall means that op is about to make its first
-// CreateVolume call. Such an op doesn't replace an existing operation of the claim. added is true
-// if isFirstCall is set and the claim had no operation yet.
-func (s *Store) put(op Operation, isFirstCall bool) (e *entry, added bool) {
+// stage says how far the caller has got with an operation.
+type stage int
+
+const (
+	// beginning means that the caller is about to make the first CreateVolume call of a new operation.
+	beginning stage = iota
+	// continuing means that the caller has begun or recovered the operation earlier.
+	continuing
+)
+
+// put stores op in the entry of its claim. An op that is beginning doesn't replace an existing
+// operation of the claim.
+func (s *Store) put(op Operation, at stage) *entry {
 	op.Driver = s.cfg.Driver
 	op.Node = s.cfg.Node
 	encoded, err := s.lastEncoding(op.Claim.UID).update(op)
 
 	s.mu.Lock()
 	defer s.unlock()
-	if e := s.entries[op.Claim.UID]; e != nil && isFirstCall {
-		return e, false
+	if e := s.entries[op.Claim.UID]; e != nil && at == beginning {
+		return e
 	}
 
-	e = s.entryOf(&op)
+	e := s.entryOf(&op)
 	e.keepsVersions = false
 	op.Cleanup = e.content.status.Cleanup
 	// If op can't be encoded, the entry stores the error and keeps its previous content.
@@ -293,7 +293,7 @@ func (s *Store) put(op Operation, isFirstCall bool) (e *entry, added bool) {
 		e.encoded = encoded
 		e.content = content{operation: encoded.text, status: statusOf(&op)}
 	}
-	return e, isFirstCall
+	return e
 }
 
 // entryOf returns the entry for the operation, and adds it if necessary. The caller must hold mu.
@@ -308,9 +308,9 @@ func (s *Store) entryOf(op *Operation) *entry {
 }
 
 // await calls advance until the operation no longer has to wait, or until ctx ends.
-func (s *Store) await(ctx context.Context, e *entry, isFirstCall bool, delayed func(error)) Status {
+func (s *Store) await(ctx context.Context, e *entry, at stage, delayed func(error)) Status {
 	for waitStart := time.Now(); ; {
-		result, waitUntil := s.advance(e, isFirstCall, waitStart)
+		result, waitUntil := s.advance(e, at, waitStart)
 		if result.State != Waiting {
 			return result
 		}
@@ -328,7 +328,7 @@ func (s *Store) await(ctx context.Context, e *entry, isFirstCall bool, delayed f
 
 // advance starts to write the operation, and returns its status. waitStart is when the caller began
 // to wait. If the state is Waiting, the caller must call advance again no later than waitUntil.
-func (s *Store) advance(e *entry, isFirstCall bool, waitStart time.Time) (_ Status, waitUntil time.Time) {
+func (s *Store) advance(e *entry, at stage, waitStart time.Time) (_ Status, waitUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()
 
@@ -342,7 +342,7 @@ func (s *Store) advance(e *entry, isFirstCall bool, waitStart time.Time) (_ Stat
 	}
 
 	switch {
-	case e.state == Lost, e.state == Forgotten, e.state == Recovered && isFirstCall:
+	case e.state == Lost, e.state == Forgotten, e.state == Recovered && at == beginning:
 		// The caller must not call the driver. Either the operation is over for this process, or the
 		// caller wants to begin a new operation although a recovered one has to be finished.
 		return Status{State: e.state}, now
@@ -515,13 +515,12 @@ func signal(wake chan<- struct{}) {
 	}
 }
 
-// End ends the claim's operation, if it has one. The next operation replaces the record in its
+// EndAt ends the claim's operation, if it has one. The next operation replaces the record in its
 // Lease. If none begins within a second, the Lease is cleared.
-func (s *Store) End(claim types.UID) { s.EndAt(claim, time.Time{}) }
-
-// EndAt is like End, but keeps the record until holdUntil, which delays the deletion of the volume
-// (see Ended). The record stores that time as Progress.EndsAt. The Lease is still renewed, so that
-// an administrator can end the delay earlier.
+//
+// If holdUntil is in the future, the record stays until then, which delays the deletion of the volume
+// (see ClearForDeletion). The record stores that time as Progress.EndsAt. The Lease is still renewed,
+// so that an administrator can end the delay earlier.
 func (s *Store) EndAt(claim types.UID, holdUntil time.Time) {
 	s.mu.Lock()
 	defer s.unlock()

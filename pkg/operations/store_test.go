@@ -22,24 +22,22 @@ func TestOneOperation(t *testing.T) {
 		p := start(t, a, "me", nil)
 		pass(time.Second)
 		a.counts()
-		p.want("a", Waiting)
+		w := p.startWorker("a")
+		w.want(Waiting)
 		pass(10 * time.Millisecond)
-		p.want("a", Recorded)
-		if got := p.changed(); len(got) != 1 || got[0] != "a" {
-			t.Errorf("changed: %v, want a once", got)
-		}
+		w.want(Recorded)
 		a.wantContent(t, map[string]string{slot0: "a"})
 		lease := a.objects[slot0]
 		if holderOf(lease) != "me" || leaseSeconds(lease) != 60 || lease.Spec.RenewTime == nil || lease.Spec.AcquireTime == nil {
 			t.Errorf("Lease spec: %+v", lease.Spec)
 		}
-		p.End("a")
-		if p.Ended("a") {
-			t.Error("Ended is true while the Lease contains the operation")
+		p.finish("a")
+		if p.mayDelete("a") {
+			t.Error("the volume may be deleted while the Lease contains the operation")
 		}
 		pass(10 * time.Millisecond)
-		if !p.Ended("a") {
-			t.Error("the Lease was not cleared at once after a call of Ended")
+		if !p.mayDelete("a") {
+			t.Error("the Lease was not cleared at once after a call of ClearForDeletion")
 		}
 		if got := p.changed(); len(got) != 1 {
 			t.Errorf("changed: %v, want a once", got)
@@ -61,7 +59,7 @@ func TestBurstCostsOneWrite(t *testing.T) {
 		p := start(t, a, "me", nil)
 		pass(time.Second)
 		for i := range 10 {
-			p.Begin(operation(fmt.Sprint("warm", i)))
+			p.startWorker(fmt.Sprint("warm", i))
 		}
 		pass(time.Second / 2)
 		a.counts()
@@ -71,8 +69,8 @@ func TestBurstCostsOneWrite(t *testing.T) {
 				if round == 0 {
 					was = fmt.Sprint("warm", i)
 				}
-				p.End(operation(was).Claim.UID)
-				p.Begin(operation(fmt.Sprint("r", round, "-", i)))
+				p.finish(operation(was).Claim.UID)
+				p.startWorker(fmt.Sprint("r", round, "-", i))
 			}
 			pass(100 * time.Millisecond)
 			for i := range 10 {
@@ -91,7 +89,7 @@ func TestBurstCostsOneWrite(t *testing.T) {
 func TestEndedIsClearedAfterASecond(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
-		p.End("a")
+		p.finish("a")
 		pass(900 * time.Millisecond)
 		a.wantContent(t, map[string]string{slot0: "a"})
 		pass(200 * time.Millisecond)
@@ -125,13 +123,12 @@ func TestLostResponse(t *testing.T) {
 						return fault{}
 					})
 					a.counts()
-					p.want("a", Waiting)
-					synctest.Wait()
-					if got := p.Begin(operation("a")); got.State != Waiting || !errors.Is(got.Err, errAway) {
+					w := p.startWorker("a")
+					if got := w.status.Load(); got.State != Waiting || !errors.Is(got.Err, errAway) {
 						t.Errorf("%+v, want Waiting with an error", got)
 					}
 					pass(2 * time.Second)
-					p.want("a", Recorded)
+					w.want(Recorded)
 					a.wantContent(t, map[string]string{slot0: "a"})
 					if got := a.counts(); got["create"]+got["update"] > 4 || (got["get"] == 1) != done {
 						t.Errorf("requests: %v", got)
@@ -147,18 +144,17 @@ func TestEndAfterLostResponse(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		synctest.Wait()
 		a.setFail(func(string, string) fault { return fault{err: errAway, done: true} })
-		p.want("a", Waiting)
-		synctest.Wait()
-		p.End("a")
-		if p.Ended("a") {
-			t.Error("Ended is true while the Lease may contain the operation")
+		p.startWorker("a").want(Waiting)
+		p.finish("a")
+		if p.mayDelete("a") {
+			t.Error("the volume may be deleted while the Lease may contain the operation")
 		}
 		pass(time.Second)
 		a.setFail(nil)
 		pass(time.Minute)
 		a.wantContent(t, map[string]string{slot0: ""})
-		if !p.Ended("a") {
-			t.Error("Ended is false after the Lease was cleared")
+		if !p.mayDelete("a") {
+			t.Error("the volume may not be deleted after the Lease was cleared")
 		}
 	})
 }
@@ -178,9 +174,9 @@ func TestConflictOnBegin(t *testing.T) {
 				a.change(slot0, func(l *coordinationv1.Lease) { l.Spec.HolderIdentity = new("other") })
 			}}
 		})
-		p.want("a", Waiting)
+		w := p.startWorker("a")
 		pass(time.Second)
-		p.want("a", Recorded)
+		w.want(Recorded)
 		a.wantContent(t, map[string]string{slot0: "", a.leaseWith("a"): "a"})
 		a.wantHolder(t, slot0, "other")
 	})
@@ -196,12 +192,13 @@ func TestPermanentConflict(t *testing.T) {
 			}
 			return fault{}
 		})
-		p.want("a", Waiting)
+		w := p.startWorker("a")
+		w.want(Waiting)
 		pass(time.Hour)
 		if n := a.counts()["create"]; n > 150 {
 			t.Errorf("%d requests in an hour, want one each 30 s", n)
 		}
-		p.want("a", Unprotected)
+		w.want(Unprotected)
 		a.setFail(nil)
 		pass(time.Minute)
 		p.begin("b")
@@ -213,7 +210,7 @@ func TestConflictWithOwnIdentity(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Labels["team"] = "storage" })
-		p.End("a")
+		p.finish("a")
 		pass(2 * time.Second)
 		a.wantContent(t, map[string]string{slot0: ""})
 		if a.objects[slot0].Labels["team"] != "storage" {
@@ -228,15 +225,15 @@ func TestAnotherHolderTakesOver(t *testing.T) {
 		p := start(t, a, "me", func(c *Config) { c.Exclusive = false })
 		p.begin("a")
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Spec.HolderIdentity = new("other") })
-		if err := p.Check(t.Context(), "a"); !errors.Is(err, ErrLost) {
-			t.Errorf("Check: %v, want ErrLost", err)
+		if err := p.stoppedAfterRenewal("a"); !errors.Is(err, ErrLost) {
+			t.Errorf("Stopped: %v, want ErrLost", err)
 		}
 		p.want("a", Lost)
-		p.End("a")
+		p.finish("a")
 		pass(40 * time.Second)
 		a.wantContent(t, map[string]string{slot0: "a"})
-		if !p.Ended("a") {
-			t.Error("Ended is false for an operation that another process holds")
+		if !p.mayDelete("a") {
+			t.Error("the volume may not be deleted for an operation that another process holds")
 		}
 		p.begin("b")
 		a.wantContent(t, map[string]string{slot0: "a", a.leaseWith("b"): "b"})
@@ -248,16 +245,16 @@ func TestDeletedLease(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.remove(slot0)
-		if err := p.Check(t.Context(), "a"); !errors.Is(err, ErrForgotten) {
-			t.Errorf("Check: %v, want ErrForgotten", err)
+		if err := p.stoppedAfterRenewal("a"); !errors.Is(err, ErrForgotten) {
+			t.Errorf("Stopped: %v, want ErrForgotten", err)
 		}
 		p.want("a", Forgotten)
-		if err := p.Check(t.Context(), "a"); !errors.Is(err, ErrForgotten) {
-			t.Errorf("Check again: %v, want ErrForgotten", err)
+		if err := p.stoppedAfterRenewal("a"); !errors.Is(err, ErrForgotten) {
+			t.Errorf("Stopped again: %v, want ErrForgotten", err)
 		}
-		p.End("a")
+		p.finish("a")
 		p.begin("b")
-		p.End("b")
+		p.finish("b")
 		pass(2 * time.Second)
 		a.remove(slot0) // a free one
 		p.begin("c")
@@ -268,14 +265,14 @@ func TestDeletedLease(t *testing.T) {
 func TestForgetAnnotation(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
-		if err := p.Check(t.Context(), "a"); err != nil {
-			t.Errorf("Check: %v", err)
+		if err := p.stoppedAfterRenewal("a"); err != nil {
+			t.Errorf("Stopped: %v", err)
 		}
 		a.change(slot0, func(l *coordinationv1.Lease) { l.Annotations[wellknown.AnnForgetOperation] = "true" })
-		if err := p.Check(t.Context(), "a"); !errors.Is(err, ErrForgotten) {
-			t.Errorf("Check: %v, want ErrForgotten", err)
+		if err := p.stoppedAfterRenewal("a"); !errors.Is(err, ErrForgotten) {
+			t.Errorf("Stopped: %v, want ErrForgotten", err)
 		}
-		p.End("a")
+		p.finish("a")
 		pass(2 * time.Second)
 		a.wantContent(t, map[string]string{slot0: ""})
 		if _, there := a.objects[slot0].Annotations[wellknown.AnnForgetOperation]; there {
@@ -284,15 +281,17 @@ func TestForgetAnnotation(t *testing.T) {
 	})
 }
 
-// An operation does not end because its Lease cannot be read.
-func TestCheckWithoutAPIServer(t *testing.T) {
+// An operation does not end because its Lease cannot be renewed.
+func TestRenewalWithoutAPIServer(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		a.setFail(func(string, string) fault { return fault{err: errAway} })
-		if err := p.Check(t.Context(), "a"); !errors.Is(err, errAway) {
-			t.Errorf("Check: %v, want the error of the request", err)
+		if err := p.stoppedAfterRenewal("a"); err != nil {
+			t.Errorf("Stopped: %v, want nil", err)
 		}
-		p.want("a", Recorded)
+		if got := p.Rewrite(t.Context(), operation("a")); got.State != Recorded {
+			t.Errorf("Rewrite: %+v, want Recorded", got)
+		}
 	})
 }
 
@@ -302,7 +301,7 @@ func TestTooLargeIsUnprotected(t *testing.T) {
 		synctest.Wait()
 		op := operation("a")
 		op.PersistentVolume.Annotations = map[string]string{"long": strings.Repeat("x", maxBytes)}
-		if got := p.Begin(op); got.State != Unprotected || !errors.Is(got.Err, errTooLarge) {
+		if got := p.Record(t.Context(), op, func(error) {}); got.State != Unprotected || !errors.Is(got.Err, errTooLarge) {
 			t.Errorf("%+v, want Unprotected with errTooLarge", got)
 		}
 	})
@@ -318,10 +317,10 @@ func TestReadOnly(t *testing.T) {
 		if got := p.took(); len(got) != 1 || got[0] != "a" {
 			t.Errorf("took over %v, want a", got)
 		}
-		if got := p.Begin(operation("b")); got.State != Unprotected || got.Err != nil {
+		if got, _ := p.record("b"); got.State != Unprotected || got.Err != nil {
 			t.Errorf("%+v, want Unprotected without an error", got)
 		}
-		p.End("a")
+		p.finish("a")
 		pass(2 * time.Second)
 		a.wantContent(t, map[string]string{slot0: ""})
 	})
@@ -384,13 +383,13 @@ func TestHeldRecord(t *testing.T) {
 		p.Flush(t.Context())
 		for range 179 {
 			pass(time.Second)
-			if p.Ended("a") {
+			if p.mayDelete("a") {
 				t.Fatal("the deletion is not held back")
 			}
 		}
 		a.wantContent(t, map[string]string{slot0: "a", slot1: "b"})
 		pass(time.Second)
-		if len(p.changed()) == 0 || !p.Ended("a") {
+		if len(p.changed()) == 0 || !p.mayDelete("a") {
 			t.Error("the deletion is still held back")
 		}
 	})

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -26,7 +27,7 @@ func TestNewLeaderTakesOver(t *testing.T) {
 				old.begin("a")
 				old.begin("b")
 				old.begin("c")
-				old.End("b")
+				old.finish("b")
 				old.stop()
 				if forbidden {
 					a.setFail(func(verb, name string) fault {
@@ -48,10 +49,10 @@ func TestNewLeaderTakesOver(t *testing.T) {
 						t.Errorf("Lease %d is held by %q", n, holder)
 					}
 				}
-				if err := p.Check(t.Context(), "a"); err != nil {
-					t.Errorf("Check: %v", err)
+				if err := p.stoppedAfterRenewal("a"); err != nil {
+					t.Errorf("Stopped: %v", err)
 				}
-				p.End("a")
+				p.finish("a")
 				p.begin("a")
 			})
 		})
@@ -238,7 +239,7 @@ func TestDriversWithSameLeaseName(t *testing.T) {
 				other := start(t, a, "other", func(c *Config) { c.Driver = "csi-example.com" })
 				other.begin("a")
 				other.begin("b")
-				other.End("a")
+				other.finish("a")
 				other.Flush(t.Context())
 				other.stop()
 				a.setFail(func(verb, name string) fault {
@@ -249,7 +250,7 @@ func TestDriversWithSameLeaseName(t *testing.T) {
 				})
 				free := a.objects[slot0].ResourceVersion
 				p := start(t, a, "me", nil)
-				p.Begin(operation("c"))
+				p.startWorker("c")
 				pass(time.Minute)
 				p.want("c", Recorded)
 				a.wantContent(t, map[string]string{slot0: "", slot1: "b", a.leaseWith("c"): "c"})
@@ -292,12 +293,12 @@ func TestTwoOperationsOfOneClaim(t *testing.T) {
 		if got := p.took(); len(got) != 1 {
 			t.Errorf("recovered %v, want one", got)
 		}
-		p.End("a")
+		p.finish("a")
 		synctest.Wait()
 		if got := p.took(); len(got) != 1 {
 			t.Errorf("recovered %v after the end of the first, want the other", got)
 		}
-		p.End("a")
+		p.finish("a")
 		pass(2 * time.Second)
 		a.wantContent(t, map[string]string{slot0: "", slot1: ""})
 	})
@@ -350,7 +351,7 @@ func TestFlush(t *testing.T) {
 	withProcess(t, func(t *testing.T, a *api, p *process) {
 		p.begin("a")
 		p.begin("b")
-		p.End("a")
+		p.finish("a")
 		p.Flush(t.Context())
 		a.wantContent(t, map[string]string{slot0: "", slot1: "b"})
 	})
@@ -378,9 +379,11 @@ func TestTakeOverRetries(t *testing.T) {
 					return first
 				})
 				p := start(t, a, "me", nil)
+				canceled, cancel := context.WithCancel(t.Context())
+				cancel() // Record then returns instead of waiting.
 				for range 20 {
 					ready := p.IsReady() // it may become so from here on
-					status := p.Begin(operation("a"))
+					status := p.Record(canceled, operation("a"), func(error) {})
 					if status.State != Recovered && (status.State != Waiting || ready) {
 						t.Fatalf("state %d, ready %t, before the operation is taken over", status.State, ready)
 					}
@@ -450,7 +453,7 @@ func TestVolumeSavedEndsAllRecords(t *testing.T) {
 		p := start(t, a, "me", nil)
 		synctest.Wait()
 		p.VolumeSaved("pvc-a")
-		p.End("a")
+		p.finish("a")
 		pass(2 * clearAfter)
 		p.adopted()
 		a.wantContent(t, map[string]string{slot0: "", slot1: ""})

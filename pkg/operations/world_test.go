@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,12 +118,52 @@ func start(t *testing.T, a *api, identity string, change func(*Config)) *process
 	return p
 }
 
-// want fails the test unless Begin returns the state for the claim.
+// want fails the test unless Record returns the state for the claim without waiting.
 func (p *process) want(uid string, want State) {
 	p.t.Helper()
-	if got := p.Begin(operation(uid)); got.State != want {
-		p.t.Errorf("claim %s: state %d (%v), want %d", uid, got.State, got.Err, want)
+	if got, took := p.record(uid); got.State != want || took != 0 {
+		p.t.Errorf("claim %s: state %d (%v) after %s, want %d at once", uid, got.State, got.Err, took, want)
 	}
+}
+
+// worker is a call of Record that runs beside the test.
+type worker struct {
+	t *testing.T
+	// status is the result of the call. Until that returns, it is Waiting, with the last cause of a delay.
+	status atomic.Pointer[Status]
+}
+
+// startWorker calls Record in a new goroutine, and returns when that call has returned or is waiting.
+func (p *process) startWorker(uid string) *worker {
+	w := &worker{t: p.t}
+	w.status.Store(&Status{State: Waiting})
+	delayed := func(err error) { w.status.Store(&Status{State: Waiting, Err: err}) }
+	go func() { w.status.Store(new(p.Record(p.t.Context(), operation(uid), delayed))) }()
+	synctest.Wait()
+	return w
+}
+
+// want fails the test unless the call has that state.
+func (w *worker) want(want State) {
+	w.t.Helper()
+	if got := w.status.Load(); got.State != want {
+		w.t.Errorf("state %d (%v), want %d", got.State, got.Err, want)
+	}
+}
+
+// finish ends the claim's operation, without delaying the deletion of its volume.
+func (p *process) finish(claim types.UID) { p.EndAt(claim, time.Time{}) }
+
+// mayDelete asks for the deletion of the claim's volume.
+func (p *process) mayDelete(claim types.UID) bool {
+	return p.ClearForDeletion(claim, operation(string(claim)).VolumeName)
+}
+
+// stoppedAfterRenewal waits until a renewal is due, and then asks whether the operation may continue.
+func (p *process) stoppedAfterRenewal(claim types.UID) error {
+	pass(renewEvery)
+	p.Confirm(p.t.Context(), claim)
+	return p.Stopped(claim)
 }
 
 // begin begins an operation and waits until it is recorded.
@@ -137,7 +178,7 @@ func (p *process) begin(uid string) {
 func (p *process) leaveFree(uid string) {
 	p.t.Helper()
 	p.begin(uid)
-	p.End(types.UID(uid))
+	p.finish(types.UID(uid))
 	pass(2 * clearAfter)
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -112,7 +113,7 @@ func TestOperationLeases(t *testing.T) {
 			return first.Record(t.Context(), operationOf(claim), func(error) {}).State == operations.Recorded
 		})
 	}
-	first.End("b")
+	first.EndAt("b", time.Time{})
 	first.Flush(t.Context())
 	first.stop()
 	leases := admin.CoordinationV1().Leases(ns)

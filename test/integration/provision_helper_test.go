@@ -294,7 +294,7 @@ func (g *driverEnvironment) hasOperation(name string) bool {
 // operationLease returns the Lease with the operation for the claim; nil for none.
 func (g *driverEnvironment) operationLease(name string) *coordinationv1.Lease {
 	g.Helper()
-	records, err := operations.List(g.Context(), *operationsConfig(g.ns, "", g.clients))
+	records, err := operations.Reader{}.List(g.Context(), *operationsConfig(g.ns, "", g.clients))
 	if err != nil {
 		g.Fatal(err)
 	}

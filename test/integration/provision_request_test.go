@@ -58,7 +58,10 @@ func TestRequestSmallerThanItsSource(t *testing.T) {
 func TestClaimsWithPopulators(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
-	l := g.startProcess(func(cfg *kit.Setup) { cfg.Operations, cfg.Cache = nil, syncedCache{cfg.Cache} })
+	l := g.startProcess(func(cfg *kit.Setup) {
+		cfg.Operations.ReadOnly = true
+		cfg.Cache = syncedCache{cfg.Cache}
+	})
 	for name, claim := range map[string]*corev1.PersistentVolumeClaim{
 		"recipe":  g.createClaim(g.assignedClaim("recipe").From("example.com", "Recipe", "r")),
 		"foreign": g.createClaim(g.assignedClaim("foreign").From("example.com", wellknown.KindClaim, "c")),
@@ -102,7 +105,10 @@ func TestSourcesAreReadOnce(t *testing.T) {
 	setUp.kill()
 	g.createClaim(g.assignedClaim("restored").FromSnapshot("snap").AttributesClass(g.ns))
 	release := g.blockCreates(1)
-	l := g.startProcess(func(cfg *kit.Setup) { cfg.Operations, cfg.Cache = nil, syncedCache{cfg.Cache} })
+	l := g.startProcess(func(cfg *kit.Setup) {
+		cfg.Operations.ReadOnly = true
+		cfg.Cache = syncedCache{cfg.Cache}
+	})
 	g.waitStarted("CreateVolume", 2)
 	for resource, most := range map[string]int{
 		"/volumesnapshots/snap": 1, "/volumesnapshotcontents/" + g.ns: 1, "/secrets/s": 1, "/volumeattributesclasses/": 1, "/persistentvolumeclaims/restored": 0, "/persistentvolumes/": 0,

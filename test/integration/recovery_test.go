@@ -96,7 +96,7 @@ func TestWritesPerOperation(t *testing.T) {
 		t.Errorf("%d writes of claims", writes)
 	}
 	await.Until(t, "all operations have ended", func() bool {
-		records, err := operations.List(t.Context(), *operationsConfig(g.ns, "", g.clients))
+		records, err := operations.Reader{}.List(t.Context(), *operationsConfig(g.ns, "", g.clients))
 		return err == nil && len(records) == 0
 	})
 	writes := l.requests.count(func(r request) bool { return r.verb == http.MethodPut && strings.Contains(r.path, "/leases/") })
@@ -316,7 +316,11 @@ func TestStopFinishesTheVolumeOfADeletedClaim(t *testing.T) {
 	t.Parallel()
 	g := newDriverEnvironment(t, memdriver.Config{})
 	remove := g.driver.Add(memdriver.FailLate("CreateVolume", codes.DeadlineExceeded, 0))
-	l := g.startProcess(func(cfg *kit.Setup) { cfg.Operations, cfg.RetryStart, cfg.RetryMax = nil, time.Hour, time.Hour })
+	l := g.startProcess(func(cfg *kit.Setup) {
+		cfg.Operations.ReadOnly = true
+		cfg.RetryStart = time.Hour
+		cfg.RetryMax = time.Hour
+	})
 	claim := g.createClaim(g.assignedClaim("c"))
 	g.waitEnded("CreateVolume", 1)
 	g.deleteClaim("c")

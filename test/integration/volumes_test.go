@@ -20,6 +20,7 @@ func newVolumeControllers(cfg kit.Setup, informers *cluster.Informers) (*volumeC
 	parts := cfg.Parts()
 	create := provisioner.Config{
 		Parts: parts, Informers: informers, Driver: cfg.Driver, LeaseEvents: cfg.Recorder, Operations: cfg.Operations,
+		SnapshotPolls: cfg.Snapshots, MayCall: func() error { return nil },
 		CreateTimeout: cfg.TimeoutOf, Workers: cfg.CreateWorkers, MaxPerSource: cfg.MaxCreatesPerSource,
 	}
 	if cfg.Node != nil {

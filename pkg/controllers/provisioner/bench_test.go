@@ -16,7 +16,11 @@ func BenchmarkCreate(b *testing.B) {
 	api := newAPIServer()
 	client := api.client(func() bool { return false })
 	cfg := newSetup(api)
-	cfg.Client, cfg.Driver, cfg.Operations = client, &scripted{begin: time.Now(), volumes: map[string]bool{}}, nil
+	cfg.Client = client
+	cfg.Driver = &scripted{begin: time.Now(), volumes: map[string]bool{}}
+	cfg.Operations.Leases = client.CoordinationV1().Leases(leaseNamespace)
+	cfg.Operations.Identity = "process"
+	withoutRecords(&cfg)
 	cfg.Recorder = &record.FakeRecorder{}
 	c, _, err := build(cfg, api)
 	if err != nil {

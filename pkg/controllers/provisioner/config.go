@@ -12,6 +12,8 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/rebinder"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
@@ -24,13 +26,16 @@ import (
 type VolumeDriver interface {
 	CreateVolume(ctx context.Context, req *csi.CreateVolumeRequest) (*csi.CreateVolumeResponse, error)
 	DeleteVolume(ctx context.Context, req *csi.DeleteVolumeRequest) error
+	// OnReconnect registers f to be called whenever the connection to the driver is restored.
+	OnReconnect(f func())
 }
 
 // Informers read the caches and register event handlers. The returned objects belong to the caches
 // and must not be changed. A new handler is also called for each object that already exists.
 type Informers interface {
-	// ClaimByUID returns nil if there is no such claim.
-	ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim
+	sources.Claims
+	rebinder.WaitingClaims
+
 	// ClaimsBySource returns the claims whose data source has the key, as returned by source.Key.
 	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 	// UnboundClaims returns the unbound claims of this driver, the oldest first.
@@ -50,6 +55,13 @@ type Ownership interface {
 	) (own, other bool, next loop.Result)
 	// Forget drops the state of a claim.
 	Forget(claim types.UID)
+
+	// Contends reports whether the sidecars, not the scheduler, select the node for a class's claims.
+	Contends(class *storagev1.StorageClass) bool
+	// Taken is called for each claim for which another node has been selected.
+	Taken(claim *corev1.PersistentVolumeClaim)
+	// GaveBack is called before this node deselects itself, because it can't create the claim's volume.
+	GaveBack(claim types.UID)
 }
 
 // Config describes a Controller. All fields are required unless they say otherwise.
@@ -62,23 +74,20 @@ type Config struct {
 	// Pod is the sidecar's own pod, and is optional. It gets a copy of some of the events that ask
 	// an administrator to look for a volume; see report.go.
 	Pod *corev1.ObjectReference
-	// Operations configures how CreateVolume operations are recorded in Leases. New sets its
-	// Listener. If it is nil, nothing is recorded, and a process that is killed during a call may
-	// leave a volume without a PersistentVolume.
+	// Operations configures how CreateVolume operations are recorded in Leases. New sets its Listener.
 	Operations *operations.Config
 	// History tells whether the record of an earlier process is outdated. It is needed if
 	// Operations.Versions is set.
 	History *history.Inquirer
-	// SnapshotPolls is a client with its own rate limit, for polling the snapshots that claims wait
-	// for. It defaults to the snapshot client of Reader.
+	// SnapshotPolls is a client with its own rate limit, for polling the snapshots that claims wait for.
 	SnapshotPolls snapclientset.Interface
 	// Ownership is nil unless the driver is deployed on each node.
 	Ownership Ownership
 	// Labeler is nil unless new PersistentVolumes get the labels of their node
 	// (--node-deployment-pv-label-filter).
 	Labeler *nodelabel.Labeler
-	// MayCall is optional. It returns an error while Driver rejects all calls, because the driver
-	// is not connected or this process may have lost the leader lease.
+	// MayCall returns an error while Driver rejects all calls, because the driver is not connected
+	// or this process may have lost the leader lease.
 	MayCall func() error
 	// CreateTimeout returns the timeout of the CreateVolume call for the request (--timeout,
 	// --create-timeout, --restore-timeout, --clone-timeout).
@@ -91,16 +100,16 @@ type Config struct {
 	MaxPerSource int
 }
 
-// validate sets the default of MayCall, and returns an error if required fields are missing.
+// validate returns an error if required fields are missing.
 func (c *Config) validate() error {
-	if c.MayCall == nil {
-		c.MayCall = func() error { return nil }
-	}
 	return shared.CheckRequired(map[string]bool{
 		"Parts":         c.Parts == nil,
 		"Informers":     c.Informers == nil,
 		"Driver":        c.Driver == nil,
 		"LeaseEvents":   c.LeaseEvents == nil,
+		"Operations":    c.Operations == nil,
+		"SnapshotPolls": c.SnapshotPolls == nil,
+		"MayCall":       c.MayCall == nil,
 		"CreateTimeout": c.CreateTimeout == nil,
 	})
 }

@@ -26,9 +26,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 	"github.com/csi-sidecars/external-provisioner/pkg/trace"
@@ -66,10 +66,8 @@ type Controller struct {
 	tracer *trace.Tracer
 
 	// The next three fields are set only if the sidecar runs on every node (--node-deployment).
-	// contender is the same value as ownership, if that value implements optional.Contender.
 	node      string
 	ownership Ownership
-	contender optional.Contender
 	// labeler may be nil.
 	labeler *nodelabel.Labeler
 
@@ -108,7 +106,7 @@ type Controller struct {
 	causes        *causes.Waker
 
 	// operations records unfinished CreateVolume operations in Leases, so that they survive a crash.
-	operations operationStore
+	operations *operations.Store
 	// history tells whether the record of an earlier process is outdated. It may be nil.
 	history *history.Inquirer
 	// recording reports whether new operations get a Lease.
@@ -162,9 +160,9 @@ func newController(cfg Config) (c *Controller, err error) {
 		retryStart:   cfg.RetryStart,
 		retryMax:     cfg.RetryMax,
 		locks:        cfg.Locks,
-		deletions:    cmp.Or(cfg.Deletions, &deletions.Tracker{}),
+		deletions:    cfg.Deletions,
 		history:      cfg.History,
-		recording:    cfg.Operations != nil && !cfg.Operations.ReadOnly,
+		recording:    !cfg.Operations.ReadOnly,
 		apiProbe:     newAPIProbe(cfg.Reader.Probe),
 		settings:     settings,
 		machine: provisioning.Machine{
@@ -180,7 +178,6 @@ func newController(cfg Config) (c *Controller, err error) {
 		return claimstate.IsBoundOrDeleted(c.informers.ClaimByUID(claim))
 	})
 	c.failing = &failing{claim: c.informers.ClaimByUID, state: c.states.Get, byUID: map[types.UID]failure{}}
-	c.contender, _ = cfg.Ownership.(optional.Contender)
 
 	if c.metrics, err = newMetrics(cfg, c.states, c.failing); err != nil {
 		return nil, err
@@ -194,20 +191,36 @@ func newController(cfg Config) (c *Controller, err error) {
 	return c, c.newFeatures(cfg)
 }
 
+// newOperationStore returns a store that notifies the listener of changes, and registers its metrics.
+func newOperationStore(cfg Config, listener operations.Listener) (*operations.Store, error) {
+	storeConfig := *cfg.Operations
+	storeConfig.Listener = listener
+	store, err := operations.New(storeConfig)
+	if err != nil {
+		return nil, err
+	}
+
+	if cfg.Registerer != nil {
+		if err := store.Register(cfg.Registerer); err != nil {
+			return nil, fmt.Errorf("register metrics of operations: %w", err)
+		}
+	}
+	return store, nil
+}
+
 func (c *Controller) newFeatures(cfg Config) (err error) {
 	c.pauses = infeasible.New(cfg.Parts, c.states, c.claimQueue)
 	c.sharing = sharing.New(cfg.Parts, c.states, c.claimQueue, c.deletions, c.machine)
 	c.causes = causes.New(causes.Config{
 		Reader:       cfg.Reader,
-		Snapshots:    cmp.Or(cfg.SnapshotPolls, cfg.Reader.Snapshots),
+		Snapshots:    cfg.SnapshotPolls,
 		Client:       cfg.Background,
 		Waits:        func(claim types.UID) bool { return !c.states.IsBoundOrDeleted(claim) },
 		FailingSince: c.failing.since,
 		Wake:         c.claimQueue.Add,
 	})
 
-	waitingClaims, _ := cfg.Informers.(rebinder.WaitingClaims) // The rebinder accepts nil.
-	c.rebinder = rebinder.New(cfg.Parts, waitingClaims, c.states, c.claimQueue, rebinder.Metrics{
+	c.rebinder = rebinder.New(cfg.Parts, cfg.Informers, c.states, c.claimQueue, rebinder.Metrics{
 		Results:       c.metrics.rebinds,
 		AttemptFailed: c.attemptFailed,
 		ForgetFailure: c.failing.remove,
@@ -237,9 +250,7 @@ func (c *Controller) newQueues(cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if driver, ok := cfg.Driver.(optional.Reconnector); ok {
-		driver.OnReconnect(c.claimQueue.DriverReconnected)
-	}
+	cfg.Driver.OnReconnect(c.claimQueue.DriverReconnected)
 
 	// The queue of unsaved PVs doesn't use cfg.Gate, so PVs are saved even without the driver or
 	// the leader lease. Its workers can also call DeleteVolume, in cleanUpUnsaved. That is safe,

@@ -274,7 +274,7 @@ func TestUnansweredRequestIsRepeatedUnchanged(t *testing.T) {
 // The operation of a deleted claim continues without a Lease, too. If the call succeeds, the PersistentVolume is created, Kubernetes
 // releases it, and the volume is deleted.
 func TestOperationOfDeletedClaimContinues(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		w.driver.answers(madeInBad, final, noAnswer)
 		claim := w.claim("c")
 		w.pass(500 * time.Millisecond)

@@ -170,7 +170,7 @@
 //   - pauses (internal/infeasible) delays a request that can't succeed without a change.
 //   - causes (pkg/internal/causes) waits for a missing object that the request needs.
 //
-// config.go, controller.go and store.go are the wiring, internal/claimstate holds the states, and
+// config.go and controller.go are the wiring, internal/claimstate holds the states, and
 // peers.go answers other controllers. log.go, metrics.go and metrics_reports.go provide logs,
 // traces and metrics.
 //

@@ -42,7 +42,7 @@ func (w *world) vanish(key string) {
 // The API server accepts a PersistentVolume, and the response is lost. Before the request is repeated, the claim and the volume are
 // deleted. Then the PersistentVolume must not be created again.
 func TestLostResponseOfSavedPV(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		begin, tries := time.Now(), 0
 		w.intercept("create", "persistentvolumes", func(action clienttesting.Action) (bool, runtime.Object, error) {
 			tries++

@@ -86,8 +86,8 @@ func (r *removedNodes) pause(claim *corev1.PersistentVolumeClaim) time.Duration 
 func (c *Controller) unsetNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string,
 ) provisioning.Input {
-	if c.contender != nil {
-		c.contender.GaveBack(claim.UID)
+	if c.ownership != nil {
+		c.ownership.GaveBack(claim.UID)
 	}
 
 	var removed bool
@@ -117,7 +117,7 @@ func (c *Controller) unsetNode(
 // data source, it also adds the location of the source to the message.
 func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Outcome, err error) error {
 	isFinal := result == outcome.Failed || result == outcome.Reschedule
-	nodesContend := c.contender != nil && c.contender.Contends(plan.Class)
+	nodesContend := c.ownership != nil && c.ownership.Contends(plan.Class)
 	if !isFinal || !nodesContend || !plan.SourcePlace.OutOfReach {
 		return outcome.With(result, plan.WithSourceNote(err))
 	}
@@ -156,9 +156,7 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 // leaveToOtherNode counts a claim of another node as ignored, and doesn't queue it. Every instance
 // gets the events of all claims, so queuing them would waste workers.
 func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
-	if c.contender != nil {
-		c.contender.Taken(claim)
-	}
+	c.ownership.Taken(claim)
 	c.ownership.Forget(claim.UID)
 	c.noteIgnored(claim, provisioning.IgnoredNode)
 }

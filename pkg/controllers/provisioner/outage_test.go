@@ -29,8 +29,7 @@ func (w *world) manyClaims(n int) (claims []*corev1.PersistentVolumeClaim) {
 }
 
 func TestYoungOrphansDoNotEndForTheirNumber(t *testing.T) {
-	withoutLeases := func(cfg *setup) { cfg.Operations = nil }
-	inWorld(t, withoutLeases, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		w.driver.answers(always(answer{code: codes.Aborted, made: true})...)
 		claims := w.manyClaims(claimstate.ManyOrphans + 100)
 		w.pass(0)

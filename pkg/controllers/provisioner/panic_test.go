@@ -70,7 +70,10 @@ func TestPanicKeepsVolume(t *testing.T) {
 	} {
 		t.Run(name+", and the claim stays", func(t *testing.T) {
 			var begin func(w *world)
-			inWorld(t, func(cfg *setup) { cfg.Operations, begin = nil, prepare(cfg) }, func(t *testing.T, w *world) {
+			inWorld(t, func(cfg *setup) {
+				withoutRecords(cfg)
+				begin = prepare(cfg)
+			}, func(t *testing.T, w *world) {
 				begin(w)
 				w.claim("c")
 				w.pass(10 * time.Millisecond)
@@ -87,7 +90,10 @@ func TestPanicKeepsVolume(t *testing.T) {
 		})
 		t.Run(name+", and the claim goes", func(t *testing.T) {
 			var begin func(w *world)
-			inWorld(t, func(cfg *setup) { cfg.Operations, begin = nil, prepare(cfg) }, func(t *testing.T, w *world) {
+			inWorld(t, func(cfg *setup) {
+				withoutRecords(cfg)
+				begin = prepare(cfg)
+			}, func(t *testing.T, w *world) {
 				begin(w)
 				claim := w.claim("c")
 				w.pass(10 * time.Millisecond)

@@ -12,7 +12,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -23,8 +22,6 @@ import (
 // This file answers the questions that the deleter, clone protection and the event recorder have
 // about operations. An operation is all CreateVolume calls for one claim, until its
 // PersistentVolume exists. It is recorded in a Lease, so that the next process can resume it.
-
-var _ optional.CloneOperations = (*Controller)(nil)
 
 // AwaitRecords blocks until the operations of earlier processes have been read, the store gives up
 // on reading them, or ctx ends. The deleter calls it. It is safe for concurrent use.
@@ -63,26 +60,23 @@ func (c *Controller) ForSource(key string) bool {
 	return !c.operations.IsReady() || c.states.Recovered.FromSource(key) || c.states.HasSource(key)
 }
 
-// OperationEnded reports whether the operation that created the claim's volume is no longer
-// recorded in any Lease. Until then the volume must not be deleted, because a later process would
-// recreate it. It also returns true once the store gives up waiting for the API server.
+// VolumeEnded hastens the clearing of the claim's records for the named volume, and reports whether
+// no Lease has one anymore. Until then the volume must not be deleted, because a later process would
+// recreate it. It also returns true once the store gives up waiting for the API server. An operation
+// for another volume doesn't count, so it can't delay the deletion of a PV that the claim was bound to.
 //
 // If it returns false, the callbacks of OnOperationChange are called when the answer may have
 // changed. It is safe for concurrent use.
-func (c *Controller) OperationEnded(claim types.UID) bool { return c.operations.Ended(claim) }
-
-// VolumeEnded is like OperationEnded, but considers the claim's operation only if it is for the
-// named volume. An operation must not delay the deletion of another PV that the claim was bound to.
 func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
-	return c.operations.VolumeEnded(claim, volumeName)
+	return c.operations.ClearForDeletion(claim, volumeName)
 }
 
 // Retain must be called before the finalizer is removed from a PersistentVolume whose reclaim
 // policy was changed to Retain. If it returns an error, the finalizer must stay; see
-// operations.Store.Retain. It is safe for concurrent use.
+// operations.Store.ClearForRetention. It is safe for concurrent use.
 func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
 	c.endForeignRecords(pv)
-	return c.operations.Retain(pv.Name)
+	return c.operations.ClearForRetention(pv.Name)
 }
 
 // OnOperationChange registers a callback for when the operation of a claim may have ended. It must
@@ -96,15 +90,6 @@ func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
 // PersistentVolumes. It is safe for concurrent use.
 func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
 	return c.sharing.Upcoming(v, claim)
-}
-
-// UnsavedPV returns the name of a PersistentVolume that is about to be created for another claim
-// and has the given handle, or "" if there is none. It is safe for concurrent use.
-func (c *Controller) UnsavedPV(handle string, claim types.UID) string {
-	if upcoming := c.UpcomingVolumes(provisioning.Volume{Handle: handle}, claim); len(upcoming) > 0 {
-		return upcoming[0].Name
-	}
-	return ""
 }
 
 // Circumstances returns what this controller knows about a pending claim that may be rebound to an

@@ -75,7 +75,7 @@ func TestDriverThatKeepsRestartingGetsFewAdditionalCalls(t *testing.T) {
 	const claims, restarts, duration = 5000, 20, 10 * time.Minute
 	for _, code := range []codes.Code{codes.Internal, codes.InvalidArgument} {
 		t.Run(code.String(), func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+			inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 				w.driver.answers(slices.Repeat([]answer{{code: code}}, 12*claims)...)
 				// These tests have no jitter, so one claim shows how many calls each would make without restarts.
 				w.claim("c0")

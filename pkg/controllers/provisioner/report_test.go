@@ -136,7 +136,7 @@ func TestLeaseGetsTheEventsOfADeletedClaim(t *testing.T) {
 }
 
 func TestPodGetsTheReportOfADeletedClaimWithoutALease(t *testing.T) {
-	inWorld(t, func(s *setup) { s.Operations = nil }, func(_ *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(_ *testing.T, w *world) {
 		w.c.pod = &corev1.ObjectReference{Kind: "Pod"}
 		w.failFirstCall(plainClass(), final)
 		w.remove(w.live("c"))

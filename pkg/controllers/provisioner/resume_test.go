@@ -565,11 +565,15 @@ func TestRecordedOperationKeepsPlan(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	op, err := operations.Decode(text, "lease")
-	if err != nil {
-		t.Fatal(err)
+	record := operations.Reader{}.RecordsOf([]*coordinationv1.Lease{{
+		UID:         "lease",
+		Labels:      map[string]string{wellknown.LabelOperationsOf: driverName},
+		Annotations: map[string]string{wellknown.AnnOperation: text},
+	}})[0]
+	if record.Err != nil {
+		t.Fatal(record.Err)
 	}
-	got := op.Plan()
+	got := record.Operation.Plan()
 	if got.Source != ref || got.SourceUID != "src-uid" || source.Key(got.Claim) != source.Key(claim) || labelsOf(got.Claim) != labelsOf(claim) {
 		t.Errorf("source %+v of %q, labels %v", got.Source, got.SourceUID, labelsOf(got.Claim))
 	}

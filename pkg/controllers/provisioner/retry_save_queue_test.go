@@ -43,8 +43,6 @@ func (w *world) rejectCrowd(claims int) *pvPolicy {
 	return policy
 }
 
-func withoutRecords(cfg *setup) { cfg.Operations = nil }
-
 func TestRejectedPVsShareALimitThatSuccessesDoNotUse(t *testing.T) {
 	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		const claims = 1000

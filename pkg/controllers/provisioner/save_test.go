@@ -372,7 +372,7 @@ func TestFailedReadKeepsVolume(t *testing.T) {
 		}, deleted: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+			inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 				w.api.failing(func(verb, resource, name string) error {
 					switch {
 					case verb == "create" && resource == "persistentvolumes":

@@ -24,16 +24,20 @@ func newSetup(api *apiServer) setup {
 		Cache: api, Snapshots: &snapfake.Clientset{},
 		Settings:      provisioning.Settings{Driver: driverName, VolumeNamePrefix: "pvc", VolumeNameUUIDLength: -1, Capabilities: allCapabilities()},
 		CreateWorkers: 2, DeleteWorkers: 2, RetryStart: time.Second, RetryMax: 5 * time.Minute, Timeout: 10 * time.Second,
+		MayCall:    func() error { return nil },
 		Operations: &operations.Config{LeaseName: "driver-example-com", Driver: driverName, Exclusive: true, SamePod: func(string) bool { return true }},
 	}
 }
+
+// withoutRecords stands for --operation-leases=false.
+func withoutRecords(cfg *setup) { cfg.Operations.ReadOnly = true }
 
 // build returns both controllers. They use the API server as their Informers.
 func build(s setup, api *apiServer) (*Controller, *deleter.Controller, error) {
 	parts := s.Parts()
 	cfg := Config{
 		Parts: parts, Informers: api, Driver: s.Driver, LeaseEvents: s.Recorder, Operations: s.Operations,
-		MayCall: s.MayCall, CreateTimeout: s.TimeoutOf, Workers: s.CreateWorkers, MaxPerSource: s.MaxCreatesPerSource,
+		SnapshotPolls: s.Snapshots, MayCall: s.MayCall, CreateTimeout: s.TimeoutOf, Workers: s.CreateWorkers, MaxPerSource: s.MaxCreatesPerSource,
 	}
 	if s.Node != nil {
 		cfg.Ownership = s.Ownership(parts)

@@ -90,7 +90,7 @@ func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(_ *testing.T, w *world) {
+			inWorld(t, withoutRecords, func(_ *testing.T, w *world) {
 				w.shareDirectory()
 				w.origin("src")
 				w.driver.answers(always(away)...)

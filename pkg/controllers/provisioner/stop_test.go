@@ -179,7 +179,7 @@ func TestStopLogsUnfinishedOperations(t *testing.T) {
 
 // Without a record, a PersistentVolume that is not saved is retried until the stop ends.
 func TestStopRetriesSaving(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		begin := time.Now()
 		w.api.failing(func(verb, resource, _ string) error {
 			if verb == "create" && resource == "persistentvolumes" && time.Since(begin) < 10*time.Second {
@@ -280,7 +280,7 @@ func TestStopFinishesRunningDeletion(t *testing.T) {
 
 // Sources are in use while operations of deleted claims are outstanding.
 func TestForSourceOfDeletedClaims(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		uid := w.claim("c").UID
 		w.pass(0)
 		claim := w.api.ClaimByUID(uid).DeepCopy()
@@ -299,7 +299,10 @@ func TestForSourceOfDeletedClaims(t *testing.T) {
 // During a stop no more operations run concurrently than there are workers, and each gets its turn.
 func TestStopKeepsToWorkers(t *testing.T) {
 	const claims, threads = 20, 2
-	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, threads }, func(t *testing.T, w *world) {
+	inWorld(t, func(cfg *setup) {
+		withoutRecords(cfg)
+		cfg.CreateWorkers = threads
+	}, func(t *testing.T, w *world) {
 		w.driver.answers(slices.Repeat([]answer{noAnswer}, 10000)...)
 		for i := range claims {
 			w.claim(fmt.Sprint("c", i))
@@ -339,7 +342,7 @@ func TestStopSavesWithoutSlot(t *testing.T) {
 
 // After a final error, a stop does not repeat the call, and reports the volume of a deleted claim.
 func TestStopAfterFinalError(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+	inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 		w.driver.answers(append([]answer{noAnswer}, slices.Repeat([]answer{final}, 100)...)...)
 		w.claim("c")
 		w.pass(1600 * time.Millisecond)
@@ -417,7 +420,10 @@ func TestStopSavesVolumeOfLastCall(t *testing.T) {
 
 // During a stop an operation without a record gets one more call. The next process asks again for a living claim.
 func TestStopMakesOneMoreCall(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, 1 }, func(t *testing.T, w *world) {
+	inWorld(t, func(cfg *setup) {
+		withoutRecords(cfg)
+		cfg.CreateWorkers = 1
+	}, func(t *testing.T, w *world) {
 		w.driver.answers(always(aborted)...)
 		w.claim("living")
 		deleted := w.claim("deleted")
@@ -445,7 +451,7 @@ func TestStopEndsWithoutDelay(t *testing.T) {
 		"the time is over":        {noAnswer, 1300 * time.Millisecond, 1300 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(cfg *setup) { cfg.Operations = nil }, func(t *testing.T, w *world) {
+			inWorld(t, withoutRecords, func(t *testing.T, w *world) {
 				w.driver.answers(tc.answer, endless, endless)
 				w.claim("c")
 				w.pass(100 * time.Millisecond)
@@ -476,7 +482,7 @@ func (d *lateDriver) CreateVolume(ctx context.Context, req *csi.CreateVolumeRequ
 func TestNoCallAfterStop(t *testing.T) {
 	late := &lateDriver{}
 	inWorld(t, func(cfg *setup) {
-		cfg.Operations = nil
+		withoutRecords(cfg)
 		late.Driver, cfg.Driver = cfg.Driver, late
 	}, func(t *testing.T, w *world) {
 		w.driver.answers(noAnswer, endless)
@@ -514,7 +520,10 @@ func TestStopStartsNoSecondOperation(t *testing.T) {
 
 // A task of the stop makes no call while a worker is calling the driver for the same claim.
 func TestStopMakesNoConcurrentCall(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, 2 }, func(t *testing.T, w *world) {
+	inWorld(t, func(cfg *setup) {
+		withoutRecords(cfg)
+		cfg.CreateWorkers = 2
+	}, func(t *testing.T, w *world) {
 		w.driver.answers(noAnswer, answer{after: 5 * time.Second})
 		w.claim("c")
 		w.pass(3 * time.Second)
@@ -531,7 +540,10 @@ func TestStopMakesNoConcurrentCall(t *testing.T) {
 
 // Operations that still wait for a slot at the end of the stop are logged, and the driver is not called for them.
 func TestStopLogsOperationsWithoutSlot(t *testing.T) {
-	inWorld(t, func(cfg *setup) { cfg.Operations, cfg.CreateWorkers = nil, 1 }, func(t *testing.T, w *world) {
+	inWorld(t, func(cfg *setup) {
+		withoutRecords(cfg)
+		cfg.CreateWorkers = 1
+	}, func(t *testing.T, w *world) {
 		w.driver.answers(noAnswer, noAnswer, endless, endless)
 		w.claim("c")
 		w.claim("d")

@@ -27,7 +27,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -133,13 +132,11 @@ func (w *world) start() {
 	cfg.Client = w.api.client(dead.Load)
 	w.metrics = prometheus.NewRegistry()
 	cfg.Registerer = w.metrics
-	if cfg.Operations != nil {
-		w.started++
-		ops := *cfg.Operations
-		ops.Leases = cfg.Client.CoordinationV1().Leases(leaseNamespace)
-		ops.Identity = fmt.Sprintf("process-%d", w.started)
-		cfg.Operations, w.cfg.Operations = &ops, &ops
-	}
+	w.started++
+	ops := *cfg.Operations
+	ops.Leases = cfg.Client.CoordinationV1().Leases(leaseNamespace)
+	ops.Identity = fmt.Sprintf("process-%d", w.started)
+	cfg.Operations, w.cfg.Operations = &ops, &ops
 	var err error
 	if w.c, w.deleter, err = build(cfg, w.api); err != nil {
 		w.Fatal(err)
@@ -313,23 +310,16 @@ func (w *world) recorded(name string) bool {
 // leaseOf returns the Lease that records the operation of the claim with that name, nil for none.
 func (w *world) leaseOf(name string) *coordinationv1.Lease {
 	w.Helper()
-	leases, err := w.api.server.CoordinationV1().Leases(leaseNamespace).List(w.Context(), metav1.ListOptions{})
+	records, err := operations.Reader{}.ListByLabel(w.Context(), w.api.server.CoordinationV1().Leases(leaseNamespace), driverName)
 	if err != nil {
 		w.Fatal(err)
 	}
-	for _, lease := range leases.Items {
-		if lease.Annotations[wellknown.AnnOperation] == "" {
-			continue
+	for _, record := range records {
+		if record.Err != nil {
+			w.Fatal(record.Err)
 		}
-		op, err := operations.Decode(lease.Annotations[wellknown.AnnOperation], lease.UID)
-		if err != nil { // the first record of a Lease names no UID
-			op, err = operations.Decode(lease.Annotations[wellknown.AnnOperation], "")
-		}
-		if err != nil {
-			w.Fatal(err)
-		}
-		if op.Claim.UID == types.UID("uid-of-"+name) {
-			return lease.DeepCopy()
+		if record.Operation.Claim.UID == types.UID("uid-of-"+name) {
+			return record.Lease.DeepCopy()
 		}
 	}
 	return nil

@@ -14,7 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -91,7 +90,7 @@ func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string)
 // user without cluster-wide permissions learns of the data. Nothing is read from the API server.
 func (r *Rebinder) tellOfKept(facts rebind.Facts, boundTo string) {
 	now := time.Now()
-	kept := rebind.Kept(facts, boundTo, now.Add(-serverclock.Of(r.reader.Client).Skew(now)))
+	kept := rebind.Kept(facts, boundTo, now.Add(-r.reader.Clock.Skew(now)))
 	// If the sidecar runs on every node (node deployment), the node of the volume records the event.
 	if len(kept) > 0 && !r.reader.OnOtherNode(kept[0].PV) {
 		r.warnOnce(facts.Claim, kept[0].PV, eventKept(kept, undo.Caution(kept[0].PV, r.reader.Unreachable)))

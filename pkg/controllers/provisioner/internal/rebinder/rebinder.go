@@ -17,9 +17,8 @@ import (
 // Rebinder gives a recreated PVC the PersistentVolume of an earlier PVC with the same name, instead
 // of a new volume. It runs in the provisioner's workers, and is safe for concurrent use.
 type Rebinder struct {
-	reader   *lookup.Reader
-	pvAccess *cluster.Access
-	// waitingClaims is nil if the informers don't implement WaitingClaims.
+	reader        *lookup.Reader
+	pvAccess      *cluster.Access
 	waitingClaims WaitingClaims
 	events        *events.Recorder
 	states        *claimstate.Table
@@ -39,7 +38,7 @@ type Metrics struct {
 	ForgetFailure func(claim types.UID)
 }
 
-// New returns a Rebinder that adds claims to the given workqueue. waitingClaims may be nil.
+// New returns a Rebinder that adds claims to the given workqueue.
 func New(
 	parts *shared.Parts, waitingClaims WaitingClaims, states *claimstate.Table,
 	claimQueue *loop.Loop[types.UID], metrics Metrics,

@@ -19,19 +19,17 @@ import (
 // This file has the informer handlers for StorageClasses that keep the volumes of deleted claims,
 // either for a delete delay or to rebind them to a recreated claim with the same name.
 
-// WaitingClaims is implemented by informers that also find the claims which name no provisioner yet.
-// Without it, a claim gets its earlier volume only once Kubernetes has handed it over to this driver.
+// WaitingClaims finds the claims that aren't Bound, including those that name no provisioner yet. A
+// claim can thus get its earlier volume before Kubernetes has handed it over to this driver.
 type WaitingClaims interface {
 	OnWaitingClaim(cluster.Handler[*corev1.PersistentVolumeClaim]) (synced func() bool, err error)
 	WaitingClaimsOf(class string) []*corev1.PersistentVolumeClaim
 }
 
-var _ WaitingClaims = (*cluster.Informers)(nil)
-
 // OnClass queues the pending claims of a class that rebinds, or that did so before the change.
 func (r *Rebinder) OnClass(ctx context.Context, old, now *storagev1.StorageClass) {
 	keepsVolumes := rebind.KeepsVolumes(r.reader.Settings, old) || rebind.KeepsVolumes(r.reader.Settings, now)
-	if r.waitingClaims == nil || !keepsVolumes {
+	if !keepsVolumes {
 		return
 	}
 

@@ -64,16 +64,11 @@ type Protector struct {
 
 // Claims is the cache of claims.
 type Claims interface {
+	// ClaimByUID returns nil if there is no such claim.
 	ClaimByUID(uid types.UID) *corev1.PersistentVolumeClaim
-	ClaimsBySource(key string) []*corev1.PersistentVolumeClaim
-}
-
-// waitingIndex is implemented by a Claims cache that can leave out the Bound claims of a data source.
-type waitingIndex interface {
+	// WaitingClaimsBySource returns the claims that aren't Bound and whose data source has the key.
 	WaitingClaimsBySource(key string) []*corev1.PersistentVolumeClaim
 }
-
-var _ waitingIndex = (*cluster.Informers)(nil)
 
 // NewProtector returns a Protector. Failed removals of a finalizer are retried only by Run.
 func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) (*Protector, error) {
@@ -91,13 +86,9 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 		return claim.Spec.VolumeName != "" || saved || parts.Reader.ProvisionedPV(claim) != nil
 	}
 
-	bySource := claims.ClaimsBySource
-	if index, ok := claims.(waitingIndex); ok {
-		bySource = index.WaitingClaimsBySource
-	}
 	p.users = protection.Users{
 		Claims: func(key string) []*corev1.PersistentVolumeClaim {
-			return slices.DeleteFunc(slices.Clone(bySource(key)), p.HasVolume)
+			return slices.DeleteFunc(slices.Clone(claims.WaitingClaimsBySource(key)), p.HasVolume)
 		},
 		IgnoreOrphans: true,
 	}

@@ -28,8 +28,8 @@ import (
 
 type noClaims struct{}
 
-func (noClaims) ClaimByUID(types.UID) *corev1.PersistentVolumeClaim    { return nil }
-func (noClaims) ClaimsBySource(string) []*corev1.PersistentVolumeClaim { return nil }
+func (noClaims) ClaimByUID(types.UID) *corev1.PersistentVolumeClaim           { return nil }
+func (noClaims) WaitingClaimsBySource(string) []*corev1.PersistentVolumeClaim { return nil }
 
 func newProtector(t *testing.T, snapshots snapclientset.Interface) *Protector {
 	parts := &shared.Parts{Reader: &lookup.Reader{Snapshots: snapshots}, RetryStart: time.Second, RetryMax: time.Minute}
