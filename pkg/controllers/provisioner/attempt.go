@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	snapv1 "github.com/kubernetes-csi/external-snapshotter/client/v8/apis/volumesnapshot/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -37,14 +37,15 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 	}
 
 	// The concurrent calls for one data source may be limited. If the claim must wait, the limiter
-	// queues it when its turn comes. The operation is empty because no call has been made yet.
-	p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, claim, provisioning.Operation{})
+	// queues it when its turn comes.
+	var noCallsYet provisioning.Operation
+	p.awaitsTurn = !c.sourceLimiter.Acquire(ctx, claim, noCallsYet)
 	if p.awaitsTurn {
 		return loop.Wait()
 	}
 	c.events.Record(claim, provisioning.EventProvisioning(claim))
 
-	err = c.prepare(ctx, p, plan, facts.Snapshot, false) // false means that this is the first call.
+	err = c.prepare(ctx, p, plan, sources.Call{JustRead: facts.Snapshot})
 	switch {
 	case errors.Is(err, errStopped):
 		return loop.Requeue()
@@ -70,14 +71,11 @@ func (c *Controller) plan(
 var errStopped = errors.New("the process is stopping")
 
 // prepare puts the provisioner Secret into p and adds a finalizer to the data source, before the operation
-// is recorded and the driver is called. snapshot is the source snapshot if this attempt has read it, and
-// otherwise nil. volumeMayExist is true if an earlier call may have created the volume already.
+// is recorded and the driver is called.
 //
 // If a shutdown cancels a worker's API requests, prepare returns errStopped. The shutdown tasks in
 // stop.go call prepare too, but the shutdown doesn't cancel their requests.
-func (c *Controller) prepare(
-	ctx context.Context, p *pass, plan *provisioning.Plan, snapshot *snapv1.VolumeSnapshot, volumeMayExist bool,
-) (err error) {
+func (c *Controller) prepare(ctx context.Context, p *pass, plan *provisioning.Plan, call sources.Call) (err error) {
 	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
@@ -86,7 +84,7 @@ func (c *Controller) prepare(
 	if err != nil {
 		c.causes.AwaitSecret(plan, nil, err) // This may queue the claim when the Secret appears.
 		err = provisioning.WithReason(provisioning.ReasonSecret, err)
-	} else if err = c.sources.Protect(ctx, plan, snapshot, volumeMayExist); err != nil {
+	} else if err = c.sources.Protect(ctx, plan, call); err != nil {
 		err = provisioning.WithReason(provisioning.ReasonSource, err)
 	}
 	if err != nil && ctx.Err() != nil {

@@ -109,8 +109,8 @@ type Controller struct {
 	operations *operations.Store
 	// history tells whether the record of an earlier process is outdated. It may be nil.
 	history *history.Inquirer
-	// recording reports whether new operations get a Lease.
-	recording bool
+	// writesRecords reports whether new operations get a Lease.
+	writesRecords bool
 	// recordWaits has a context.CancelFunc for the UID of each claim that waits for its first record.
 	recordWaits sync.Map
 	// apiProbe delays a first call without a record while the API server doesn't serve this process.
@@ -139,32 +139,32 @@ func newController(cfg Config) (c *Controller, err error) {
 
 	settings := cfg.Reader.Settings
 	c = &Controller{
-		client:       cfg.Reader.Client,
-		reader:       cfg.Reader,
-		cache:        cfg.Reader.Cache,
-		informers:    cfg.Informers,
-		finalizers:   cfg.Finalizers,
-		driver:       cfg.Driver,
-		mayCall:      cfg.MayCall,
-		withMigrated: cfg.WithMigrated,
-		translator:   cfg.Reader.Translator,
-		events:       cfg.Events,
-		leaseEvents:  cfg.LeaseEvents,
-		pod:          cfg.Pod,
-		observer:     cfg.Observer,
-		tracer:       cfg.Tracer,
-		node:         cfg.Reader.Node,
-		ownership:    cfg.Ownership,
-		labeler:      cfg.Labeler,
-		workers:      cfg.Workers,
-		retryStart:   cfg.RetryStart,
-		retryMax:     cfg.RetryMax,
-		locks:        cfg.Locks,
-		deletions:    cfg.Deletions,
-		history:      cfg.History,
-		recording:    !cfg.Operations.ReadOnly,
-		apiProbe:     newAPIProbe(cfg.Reader.Probe),
-		settings:     settings,
+		client:        cfg.Reader.Client,
+		reader:        cfg.Reader,
+		cache:         cfg.Reader.Cache,
+		informers:     cfg.Informers,
+		finalizers:    cfg.Finalizers,
+		driver:        cfg.Driver,
+		mayCall:       cfg.MayCall,
+		withMigrated:  cfg.WithMigrated,
+		translator:    cfg.Reader.Translator,
+		events:        cfg.Events,
+		leaseEvents:   cfg.LeaseEvents,
+		pod:           cfg.Pod,
+		observer:      cfg.Observer,
+		tracer:        cfg.Tracer,
+		node:          cfg.Reader.Node,
+		ownership:     cfg.Ownership,
+		labeler:       cfg.Labeler,
+		workers:       cfg.Workers,
+		retryStart:    cfg.RetryStart,
+		retryMax:      cfg.RetryMax,
+		locks:         cfg.Locks,
+		deletions:     cfg.Deletions,
+		history:       cfg.History,
+		writesRecords: !cfg.Operations.ReadOnly,
+		apiProbe:      newAPIProbe(cfg.Reader.Probe),
+		settings:      settings,
 		machine: provisioning.Machine{
 			Driver:        settings.Driver,
 			RetryMax:      cfg.RetryMax,

@@ -27,7 +27,7 @@
 //   - IsOrphaned, here also called claimstate.IsBoundOrDeleted, is the test. It looks only at the claim, so
 //     it is true for every healthy, bound claim too. It matters only while there is an operation.
 //   - The Standing Orphaned is its result before a call or a save.
-//   - Withdrawn.Orphaned is its result in the last check before a copy into reused storage.
+//   - Withdrawn.Orphaned is its result in the last check before a clone or restore into reused storage.
 //   - Failed.Deleted is its result after a failed call. Despite its name, it includes a bound claim.
 //   - Progress.OrphanedSince is when the machine first saw such a result. It is stored in the Lease, and the
 //     time limits count from it.
@@ -63,7 +63,7 @@
 //	2  Uncertain  -          onClaimDeleted (watch.go)       -             Uncertain   -
 //	3  Uncertain  Observed   retryCreate (retry_create.go)   observed      Uncertain   PrepareCall
 //	4  Uncertain  Retried    prepareRetry (retry_create.go)  retried       Creating    RecordOperation
-//	5  Creating   Recorded   record (record.go)              stepCreating  Creating    CreateVolume
+//	5  Creating   Recorded   admitCall (record.go)           stepCreating  Creating    CreateVolume
 //	6  Creating   Failed     createVolume (create.go)        callFailed    Uncertain   RecordEvent, Requeue
 //
 // In row 1, the call is cut off, so the operation is open. Its Lease has had the request since before the

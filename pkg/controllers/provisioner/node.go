@@ -130,7 +130,7 @@ func (c *Controller) withSourcePlace(plan *provisioning.Plan, result outcome.Out
 }
 
 // warnIfUnreachable records a Warning on the claim if no node can reach its new volume. The PV is
-// saved anyway, because some drivers always put a copy next to its source, and would do so again.
+// saved anyway, because some drivers always put a clone or restore next to its source, and would do so again.
 func (c *Controller) warnIfUnreachable(p *pass, pv *corev1.PersistentVolume, accessible []*csi.Topology) {
 	// There is no Warning if the class's allowedTopologies chose the place, because that place may
 	// get its first node later. There is none either if the claim no longer needs the volume.

@@ -32,7 +32,7 @@ func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx)
 func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time.Time) (clones []guard.Clone) {
 	// Read the operations of earlier processes first. When such an operation is resumed, it gets a
 	// state before it is dropped from Recovered, so this order can't miss it.
-	plans := c.states.Recovered.Copying(sourceClaim.UID)
+	plans := c.states.Recovered.PlansFromUID(sourceClaim.UID)
 	for _, plan := range append(plans, c.states.PlansFrom(source.ClaimKey(sourceClaim.Namespace, sourceClaim.Name))...) {
 		if plan.SourceUID != sourceClaim.UID { // The source is another claim with the same name.
 			continue

@@ -17,23 +17,25 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// record is the last step before each CreateVolume call. It writes the operation to a Lease, so
-// that the next process can resume it after a crash. It returns the state machine's next input,
-// which is Recorded if the call may be sent, and Withdrawn if it may not.
-func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
+// A record is an operation as it is stored in a Lease, from which the next process can resume it after
+// a crash. This file writes the record before the driver is called.
+
+// admitCall is the last step before each CreateVolume call. It writes the record, and returns the state
+// machine's next input, which is Recorded if the call may be sent, and Withdrawn if it may not.
+func (c *Controller) admitCall(ctx context.Context, p *pass) provisioning.Input {
 	if !c.sharing.MayCreate(ctx, p.claim, p.operation().Plan) {
 		return provisioning.Withdrawn{} // The driver may be deleting the same volume.
 	}
 	if _, isFirstCall := p.state.(provisioning.Beginning); isFirstCall {
-		return c.recordOperation(ctx, p)
+		return c.admitFirstCall(ctx, p)
 	}
 
-	input := c.recordChanges(ctx, p.operation())
+	input := c.rewriteRecord(ctx, p.operation())
 	_, isRecorded := input.(provisioning.Recorded)
 	// In the state Unsaved, the record is followed by a retry of the PersistentVolume, not by a call.
 	_, callFollows := p.state.(provisioning.Creating)
 	if isRecorded && callFollows {
-		if withdrawn := c.sharing.ConfirmCopy(ctx, p.operation().Plan); withdrawn != nil {
+		if withdrawn := c.sharing.ConfirmOverwrite(ctx, p.operation().Plan); withdrawn != nil {
 			return withdrawn
 		}
 	}
@@ -44,15 +46,17 @@ func (c *Controller) record(ctx context.Context, p *pass) provisioning.Input {
 // the topology were read before the wait, so a longer one is followed by a new attempt.
 const maxPlanAge = 30 * time.Second
 
-// recordOperation records the claim's new operation in a Lease, and waits for the write. The claim can
-// change during that wait, so recordOperation then checks that the claim still needs the volume.
-func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.Input {
+// admitFirstCall writes the record of the claim's new operation, and waits for that write. The claim can
+// change during the wait, so admitFirstCall then checks that the claim still needs the volume.
+func (c *Controller) admitFirstCall(ctx context.Context, p *pass) provisioning.Input {
 	op := p.operation()
 	// The check compares two cached versions, because the plan's claim may be newer than the cache.
 	claimBeforeWait := p.cachedClaim
+
+	// A shutdown ends the wait, and so does a PersistentVolume that another process has saved.
 	waitCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
-	c.recordWaits.Store(p.uid, cancel) // So does a PersistentVolume that another process has saved.
+	c.recordWaits.Store(p.uid, cancel)
 	defer c.recordWaits.Delete(p.uid)
 
 	result := c.awaitRecord(waitCtx, p)
@@ -60,7 +64,7 @@ func (c *Controller) recordOperation(ctx context.Context, p *pass) provisioning.
 	// Unprotected means that the operation can't be recorded, and the driver is called anyway.
 	mayCall := result.State == operations.Recorded || result.State == operations.Unprotected
 	if mayCall {
-		if withdrawn := c.sharing.ConfirmCopy(ctx, op.Plan); withdrawn != nil {
+		if withdrawn := c.sharing.ConfirmOverwrite(ctx, op.Plan); withdrawn != nil {
 			return withdrawn
 		}
 	}
@@ -120,9 +124,9 @@ func (c *Controller) awaitRecord(ctx context.Context, p *pass) operations.Status
 func (c *Controller) needsSignOfLife(result operations.Status) bool {
 	// These installations never have records, so a failure says nothing about the API server. A denial
 	// after the Leases were read does, because the sidecar's bindings may have been deleted.
-	neverRecords := !c.recording || errors.Is(result.Err, apierr.ErrNoPodNamespace) ||
-		errors.Is(result.Err, cluster.ErrNotGranted) && !c.operations.HasReadLeases()
-	return result.State == operations.Unprotected && !neverRecords
+	neverGranted := errors.Is(result.Err, cluster.ErrNotGranted) && !c.operations.HasReadLeases()
+	neverHasRecords := !c.writesRecords || neverGranted || errors.Is(result.Err, apierr.ErrNoPodNamespace)
+	return result.State == operations.Unprotected && !neverHasRecords
 }
 
 // stopRecordWait ends the wait for the record of a claim that has got pv from another process.
@@ -133,8 +137,8 @@ func (c *Controller) stopRecordWait(claim types.UID, pv *corev1.PersistentVolume
 	}
 }
 
-// recordChanges updates the record of an operation before its call is repeated.
-func (c *Controller) recordChanges(ctx context.Context, op provisioning.Operation) provisioning.Input {
+// rewriteRecord updates the record of an operation before its call is repeated.
+func (c *Controller) rewriteRecord(ctx context.Context, op provisioning.Operation) provisioning.Input {
 	waitCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 

@@ -24,7 +24,7 @@ const readyTimeout = 5 * time.Second
 // CreateVolume operations that earlier processes have recorded in Leases. They should resume before
 // a new operation from the same data source begins.
 func (c *Controller) awaitRecovered(ctx context.Context) {
-	if c.recording {
+	if c.writesRecords {
 		ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 		defer cancel()
 		c.operations.Ready(ctx)

@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
@@ -156,7 +157,7 @@ func (c *Controller) prepareRetry(ctx context.Context, p *pass, call provisionin
 			return nil
 		}
 		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
-		err = c.prepare(ctx, p, plan, nil, true) // true means that the volume may exist already.
+		err = c.prepare(ctx, p, plan, sources.Call{VolumeMayExist: true})
 	}
 
 	switch {

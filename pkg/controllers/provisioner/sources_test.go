@@ -18,6 +18,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -55,7 +56,7 @@ func TestProtectClaim(t *testing.T) {
 					w.api.failing(func(string, string, string) error { return errors.New("no connection") })
 				}
 				plan := &provisioning.Plan{Source: source.Reference{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "default", Name: "src"}, SourceUID: tc.uid}
-				if err := w.c.sources.Protect(t.Context(), plan, nil, tc.outstanding); (err != nil) != tc.wantErr {
+				if err := w.c.sources.Protect(t.Context(), plan, sources.Call{VolumeMayExist: tc.outstanding}); (err != nil) != tc.wantErr {
 					t.Errorf("error %v, want one: %v", err, tc.wantErr)
 				}
 				if got := slices.Contains(w.live("src").Finalizers, wellknown.FinalizerCloneSource); got != tc.wantProtect {
@@ -115,7 +116,7 @@ func TestProtectSnapshot(t *testing.T) {
 				if !tc.read {
 					asRead = nil
 				}
-				if err := w.c.sources.Protect(t.Context(), plan, asRead, tc.outstanding); (err != nil) != tc.wantErr {
+				if err := w.c.sources.Protect(t.Context(), plan, sources.Call{JustRead: asRead, VolumeMayExist: tc.outstanding}); (err != nil) != tc.wantErr {
 					t.Errorf("error %v, want one: %v", err, tc.wantErr)
 				}
 				made := map[string]int{}
@@ -520,7 +521,7 @@ func TestUnusedSourceIsNotProtected(t *testing.T) {
 				{Kind: source.Claim, KindName: wellknown.KindClaim, Namespace: "default", Name: "src"},
 				{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Group: wellknown.GroupSnapshot, Namespace: "default", Name: "snap"},
 			} {
-				if err := w.c.sources.Protect(t.Context(), &provisioning.Plan{Source: ref, SourceUID: types.UID("old")}, nil, false); err == nil {
+				if err := w.c.sources.Protect(t.Context(), &provisioning.Plan{Source: ref, SourceUID: types.UID("old")}, sources.Call{}); err == nil {
 					t.Errorf("%s of another UID was protected", ref.KindName)
 				}
 			}

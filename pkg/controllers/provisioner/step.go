@@ -53,7 +53,7 @@ func (c *Controller) execute(ctx context.Context, p *pass, action provisioning.A
 	switch action := action.(type) {
 	// These actions have a result.
 	case provisioning.RecordOperation:
-		return c.record(ctx, p)
+		return c.admitCall(ctx, p)
 	case provisioning.CreateVolume:
 		return c.createVolume(ctx, p)
 	case provisioning.SavePV:

@@ -47,8 +47,8 @@ func (r *Recovered) FromSource(key string) bool {
 	return false
 }
 
-// Copying returns the plans of the unfinished operations whose data source has that UID.
-func (r *Recovered) Copying(sourceUID types.UID) (plans []*provisioning.Plan) {
+// PlansFromUID returns the plans of the unfinished operations whose data source has that UID.
+func (r *Recovered) PlansFromUID(sourceUID types.UID) (plans []*provisioning.Plan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, op := range r.byUID {

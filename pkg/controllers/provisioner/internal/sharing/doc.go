@@ -5,5 +5,5 @@
 //   - truncated.go handles a driver that truncates names, and so returns the volume of another claim.
 //   - keep.go handles a volume that is kept instead of deleted, because it may be older than its request.
 //   - holders.go finds the other volumes for those three.
-//   - copies.go checks that a claim still needs a volume before its data source is copied into reused storage.
+//   - overwrite.go checks that a claim still needs a volume before a clone or restore into reused storage.
 package sharing

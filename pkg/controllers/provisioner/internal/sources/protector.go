@@ -109,13 +109,17 @@ func NewProtector(parts *shared.Parts, claims Claims, states *claimstate.Table) 
 // Run removes finalizers from snapshots until stopCtx ends.
 func (p *Protector) Run(stopCtx, workCtx context.Context) { p.queue.Run(stopCtx, workCtx, p.sync) }
 
-// Protect adds the finalizer to the plan's data source. justRead is the source snapshot if the
-// caller has just read it, and otherwise nil. volumeMayExist means that an earlier call may have
-// created the volume. Protect then returns no error, because the operation must continue even if
-// its source is deleted.
-func (p *Protector) Protect(
-	ctx context.Context, plan *provisioning.Plan, justRead *snapv1.VolumeSnapshot, volumeMayExist bool,
-) error {
+// Call describes the CreateVolume call that a data source is protected for.
+type Call struct {
+	// JustRead is the source snapshot if the caller has just read it, and otherwise nil.
+	JustRead *snapv1.VolumeSnapshot
+	// VolumeMayExist means that an earlier call may have created the volume.
+	VolumeMayExist bool
+}
+
+// Protect adds the finalizer to the plan's data source. If the volume may exist, Protect returns no
+// error, because the operation must continue even if its source is deleted.
+func (p *Protector) Protect(ctx context.Context, plan *provisioning.Plan, call Call) error {
 	ref := plan.Source
 	name := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
 
@@ -128,11 +132,11 @@ func (p *Protector) Protect(
 	case source.Snapshot:
 		// A claim that is bound or deleted holds no snapshot, so repeating its request must not add
 		// the finalizer again.
-		if volumeMayExist && claimstate.IsBoundOrDeleted(p.claimByUID(plan.Claim.UID)) {
+		if call.VolumeMayExist && claimstate.IsBoundOrDeleted(p.claimByUID(plan.Claim.UID)) {
 			return nil
 		}
 
-		err = p.protectSnapshot(ctx, name, plan.SourceUID, justRead)
+		err = p.protectSnapshot(ctx, name, plan.SourceUID, call.JustRead)
 		if apierrors.IsForbidden(err) {
 			klog.FromContext(ctx).Info(
 				"Restoring from a snapshot without the finalizer that protects it, grant update on volumesnapshots.snapshot.storage.k8s.io",
@@ -145,7 +149,7 @@ func (p *Protector) Protect(
 		}
 	}
 
-	if err == nil || volumeMayExist {
+	if err == nil || call.VolumeMayExist {
 		return nil
 	}
 	return fmt.Errorf("protect %s %s/%s as data source: %w", ref.KindName, ref.Namespace, ref.Name, err)

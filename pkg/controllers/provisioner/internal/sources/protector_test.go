@@ -64,7 +64,7 @@ func TestReleaseSnapshot(t *testing.T) {
 			client := snapfake.NewSimpleClientset(fixture.Snapshot("snap").UID("uid-of-snap").Obj()) //nolint:staticcheck // the module has no other
 			s := newProtector(t, client)
 			plan := &provisioning.Plan{Source: source.Reference{Kind: source.Snapshot, KindName: wellknown.KindSnapshot, Namespace: "default", Name: "snap"}, SourceUID: "uid-of-snap"}
-			if err := s.Protect(t.Context(), plan, nil, false); err != nil {
+			if err := s.Protect(t.Context(), plan, Call{}); err != nil {
 				t.Fatal(err)
 			}
 			if tc.err != nil {

@@ -10,12 +10,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// ConfirmCopy returns nil if the next CreateVolume call of the plan may be sent, and otherwise the input
-// Withdrawn. It only checks a request that has a data source and a parameter that is known to reuse
-// storage, because that call can overwrite existing files. The API server must then confirm that the
-// claim still needs a volume. The cache isn't enough, because it can show a deleted claim, for example
-// until its watch has reconnected after an outage.
-func (c *Checker) ConfirmCopy(ctx context.Context, plan *provisioning.Plan) provisioning.Input {
+// ConfirmOverwrite returns nil if the next CreateVolume call of the plan may be sent, and otherwise the
+// input Withdrawn. It only checks a request that has a data source and a parameter that is known to
+// reuse storage, because that call can overwrite existing files. The API server must then confirm that
+// the claim still needs a volume. The cache isn't enough, because it can show a deleted claim, for
+// example until its watch has reconnected after an outage.
+func (c *Checker) ConfirmOverwrite(ctx context.Context, plan *provisioning.Plan) provisioning.Input {
 	hasDataSource := plan.Request.GetVolumeContentSource() != nil
 	if !hasDataSource || provisioning.ReusingParameter(plan.Request.GetParameters()) == "" {
 		return nil

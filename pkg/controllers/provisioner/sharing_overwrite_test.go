@@ -43,7 +43,7 @@ func (w *world) expectNoRecordAfterCatchingUp() {
 	}
 }
 
-func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
+func TestCloneIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
 	t.Parallel()
 	for name, unseenChange := range map[string]func(*world){
 		"gone":        func(w *world) { w.remove(w.live("c")) },
@@ -79,7 +79,7 @@ func TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim(t *testing.T) {
 }
 
 // Without a Lease, the next process knows nothing about the earlier calls.
-func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
+func TestShutdownReportsAnUnrecordedCloneForAStaleClaim(t *testing.T) {
 	t.Parallel()
 	for name, beforeShutdown := range map[string]func(*world){
 		"the shutdown sees the deletion": func(*world) {},
@@ -109,7 +109,7 @@ func TestShutdownReportsAnUnrecordedCopyForAStaleClaim(t *testing.T) {
 	}
 }
 
-func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
+func TestFirstCloneIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
 	inWorld(t, nil, func(_ *testing.T, w *world) {
 		w.cloneWhileClaimReadsFail()
 
@@ -124,7 +124,7 @@ func TestFirstCopyIntoAReusedDirectoryIsNotSentForAStaleClaim(t *testing.T) {
 	})
 }
 
-func TestCopyIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
+func TestCloneIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.cloneWhileClaimReadsFail()
 
@@ -142,7 +142,7 @@ func TestCopyIntoAReusedDirectoryWaitsUntilItsClaimCanBeRead(t *testing.T) {
 }
 
 // The operation is recorded again when it returns to a rejected PersistentVolume, but no call follows.
-func TestReturnToARejectedPVIsNotTreatedAsACopy(t *testing.T) {
+func TestReturnToARejectedPVIsNotTreatedAsAClone(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.shareDirectory()
 		w.origin("src")
@@ -168,7 +168,7 @@ func TestReturnToARejectedPVIsNotTreatedAsACopy(t *testing.T) {
 }
 
 // The deletion client is the default for a program that sets no BeforeSaveClient.
-func TestClaimOfACopyIsReadOutsideTheMainRateLimit(t *testing.T) {
+func TestClaimOfACloneIsReadOutsideTheMainRateLimit(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		deletionClient := w.restartWithDeletionClient()
 
