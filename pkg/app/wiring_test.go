@@ -435,17 +435,14 @@ func wantedWiring(s setup) wiring {
 	}
 	if sweeps {
 		w["snapshotprotect"] = fields{
-			"Claims":      "cluster.Informers",
-			"Client":      "Core client",
-			"Snapshots":   "Snapshot client",
-			"Discovery":   "Core client",
-			"Driver":      driver,
-			"Grants":      grants,
-			"Interval":    s.get("--snapshot-orphan-sweep-interval"),
-			"Spread":      spread,
-			"Recheck":     "3m0s", // This is its default.
-			"Outstanding": unset,
-			"OrphanLimit": unset,
+			"Claims":    "cluster.Informers",
+			"Client":    "Core client",
+			"Snapshots": "Snapshot client",
+			"Discovery": "Core client",
+			"Driver":    driver,
+			"Grants":    grants,
+			"Interval":  s.get("--snapshot-orphan-sweep-interval"),
+			"Spread":    spread,
 		}
 	}
 	if indexesAll {

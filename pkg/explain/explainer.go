@@ -115,7 +115,7 @@ func (x *Explainer) operationRecords(ctx context.Context) ([]operations.Record, 
 	case x.Surroundings != nil:
 		return x.Surroundings.Records, x.Surroundings.RecordsErr
 	case x.Operations != nil:
-		return operations.List(ctx, *x.Operations)
+		return operations.Reader{}.List(ctx, *x.Operations)
 	default:
 		return nil, nil
 	}

@@ -79,11 +79,6 @@ type Reader struct {
 	MaxRequestBytes int
 }
 
-// List is Reader.List without a limit.
-func List(ctx context.Context, cfg Config) ([]Record, error) {
-	return Reader{}.List(ctx, cfg)
-}
-
 // List returns the Leases that contain an operation, sorted by the number in their names. It uses
 // only the fields Leases, LeaseName, Driver and Node of cfg.
 func (r Reader) List(ctx context.Context, cfg Config) ([]Record, error) {

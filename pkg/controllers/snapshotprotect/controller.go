@@ -38,12 +38,6 @@ type Claims interface {
 
 var _ Claims = (*cluster.Informers)(nil)
 
-// Outstanding knows the volumes that this process has requested and that may exist without a PV.
-type Outstanding interface {
-	// ForSource reports whether such a volume has the source with this key (source.SnapshotKey).
-	ForSource(key string) bool
-}
-
 // Config describes a Controller.
 type Config struct {
 	// Claims is the cache of claims. Required.
@@ -59,26 +53,12 @@ type Config struct {
 	// Grants returns ReferenceGrants. It is nil if the feature gate CrossNamespaceVolumeDataSource
 	// is off, so that claims use only snapshots of their own namespace.
 	Grants source.Grants
-	// Outstanding, if not nil, keeps the finalizer during a restore whose claim is gone.
-	//
-	// Deprecated: leave it nil; see OrphanLimit.
-	Outstanding Outstanding
-	// OrphanLimit is how long such a restore keeps the finalizer after the snapshot's deletion
-	// (--retry-interval-max). Zero means no limit.
-	//
-	// Deprecated: leave it zero and Outstanding nil, so that only living claims hold a snapshot. The
-	// snapshot controller deletes the data in spite of the finalizer, so the hold only delays the
-	// deletion of the namespace.
-	OrphanLimit time.Duration
 
 	// Interval is the pause between two sweeps (--snapshot-orphan-sweep-interval). Required.
 	Interval time.Duration
 	// Spread is the longest random delay before the first sweep, and may be zero. It keeps the many
 	// instances of --node-deployment from sweeping at the same time.
 	Spread time.Duration
-	// Recheck is how often the controller checks whether VolumeSnapshots are served and may be
-	// listed. It defaults to three minutes, or to Interval if that is shorter.
-	Recheck time.Duration
 }
 
 // Controller periodically lists all VolumeSnapshots, and removes the finalizer that protects the
@@ -91,9 +71,6 @@ func New(cfg Config) (*Controller, error) {
 		cfg.Interval <= 0 {
 		return nil, errors.New(
 			"snapshotprotect: Claims, Client, Snapshots, Discovery, Driver and an Interval above zero are required")
-	}
-	if cfg.Recheck <= 0 {
-		cfg.Recheck = min(3*time.Minute, cfg.Interval)
 	}
 	return &Controller{cfg: cfg}, nil
 }
@@ -126,19 +103,22 @@ func (c *Controller) Run(stop, work context.Context) error {
 	return nil
 }
 
+// recheck returns how often the controller checks whether VolumeSnapshots are served and may be listed.
+func (c *Controller) recheck() time.Duration { return min(3*time.Minute, c.cfg.Interval) }
+
 // waitForAPI returns true once the API server serves VolumeSnapshots, and false if ctx ends before.
 func (c *Controller) waitForAPI(ctx context.Context) bool {
 	logger := klog.FromContext(ctx)
 	logged := false
-	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {
+	return wait.PollUntilContextCancel(ctx, c.recheck(), true, func(ctx context.Context) (bool, error) {
 		served, err := cluster.HasKind(ctx, c.cfg.Discovery, groupVersion, wellknown.KindSnapshot)
 		switch {
 		case err != nil:
 			logger.Info("Snapshots are not swept yet: it is not known whether the API server serves them",
-				"reason", err.Error(), "recheck", c.cfg.Recheck)
+				"reason", err.Error(), "recheck", c.recheck())
 		case !served && !logged:
 			logger.Info("Snapshots are not swept: the API server does not serve them",
-				"groupVersion", groupVersion, "recheck", c.cfg.Recheck)
+				"groupVersion", groupVersion, "recheck", c.recheck())
 			logged = true
 		}
 		return err == nil && served, nil
@@ -149,13 +129,13 @@ func (c *Controller) waitForAPI(ctx context.Context) bool {
 // The ClusterRoles of older releases lack the permission, and a starting API server forbids any list.
 func (c *Controller) waitForPermission(ctx context.Context) bool {
 	logged := false
-	return wait.PollUntilContextCancel(ctx, c.cfg.Recheck, true, func(ctx context.Context) (bool, error) {
+	return wait.PollUntilContextCancel(ctx, c.recheck(), true, func(ctx context.Context) (bool, error) {
 		_, err := c.cfg.Snapshots.SnapshotV1().VolumeSnapshots(metav1.NamespaceAll).List(ctx, metav1.ListOptions{Limit: 1})
 		forbidden := apierrors.IsForbidden(err) // The sweep reports other errors.
 		if forbidden && !logged {
 			klog.FromContext(ctx).Info(
 				"Snapshots are not swept: grant the verbs list and update on volumesnapshots.snapshot.storage.k8s.io",
-				"reason", err.Error(), "recheck", c.cfg.Recheck)
+				"reason", err.Error(), "recheck", c.recheck())
 			logged = true
 		}
 		return !forbidden, nil
