@@ -128,7 +128,7 @@ func (o *Ownership) Own(
 	decision, topologyErr := o.Decide(ctx, claim, class)
 	switch decision {
 	case Owned:
-		o.Taken(claim)
+		o.NoteTaken(claim)
 		return true, false, loop.Done()
 	case Ignored:
 		if errors.Is(topologyErr, topology.ErrLabelsUnread) {
@@ -139,7 +139,7 @@ func (o *Ownership) Own(
 			klog.FromContext(ctx).V(4).Info("The allowed topologies of the class exclude this node", "err", topologyErr)
 		}
 		if claim.Annotations[wellknown.AnnSelectedNode] != "" {
-			o.Taken(claim)
+			o.NoteTaken(claim)
 		}
 		o.Contention.Forget(claim.UID)
 		return false, true, loop.Done()
@@ -152,9 +152,10 @@ func (o *Ownership) Own(
 	return false, false, o.contend(ctx, claim, class)
 }
 
-// GaveBack records that this node cannot create the volume of the claim. Call it before the selected
-// node is removed. From then on, this node lets all nodes go first that haven't given the claim back.
-func (o *Ownership) GaveBack(claim types.UID) {
+// NoteGivenBack records that this node cannot create the volume of the claim. Call it before the
+// selected node is removed. From then on, this node lets all nodes go first that haven't given the
+// claim back.
+func (o *Ownership) NoteGivenBack(claim types.UID) {
 	o.Contention.gaveBack(claim, time.Now(), o.RetryStart, max(o.RetryStart, o.RetryMax))
 }
 
@@ -242,7 +243,7 @@ func (o *Ownership) contend(
 		return loop.RequeueAfter(max(wait, o.RetryStart))
 	}
 
-	o.Taken(claim)
+	o.NoteTaken(claim)
 	if selected {
 		logger.V(2).Info("Became the owner of the PVC", "node", o.Reader.Node)
 	}

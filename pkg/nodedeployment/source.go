@@ -156,10 +156,10 @@ func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
 }
 
-// Taken records that a node is selected for the claim. This matters if that node gives the claim back
-// later. If it was the source's node, the other nodes don't wait for it again. If it was any other
-// node, the source's node has priority again.
-func (o *Ownership) Taken(claim *corev1.PersistentVolumeClaim) {
+// NoteTaken records that a node is selected for the claim. This matters if that node gives the
+// claim back later. If it was the source's node, the other nodes don't wait for it again. If it was
+// any other node, the source's node has priority again.
+func (o *Ownership) NoteTaken(claim *corev1.PersistentVolumeClaim) {
 	if o.ImmediateBinding && hasSource(claim) {
 		o.Contention.noteTaken(claim.UID, time.Now())
 	}

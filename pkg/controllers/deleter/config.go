@@ -48,9 +48,9 @@ type Provisioner interface {
 	AwaitRecords(ctx context.Context)
 	// PVExists is called before a PersistentVolume (PV) is deleted. The caller has locked its volume.
 	PVExists(ctx context.Context, pv *corev1.PersistentVolume)
-	// VolumeEnded reports whether no Lease records an operation of the claim with this volume name. If
-	// it returns false, the callbacks of OnOperationChange run when that may have changed.
-	VolumeEnded(claim types.UID, volumeName string) bool
+	// ClearForDeletion reports whether no Lease records an operation of the claim with this volume
+	// name. If it returns false, the callbacks of OnOperationChange run when that may have changed.
+	ClearForDeletion(claim types.UID, volumeName string) bool
 	OnOperationChange(changed func(claim types.UID))
 
 	// UpcomingVolumes returns the volumes of other claims that are about to get a PV, and that may

@@ -86,7 +86,7 @@ func (c *Controller) addMemory(facts *guard.Facts) {
 	pvState := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
 		c.protector.AddDelay(facts)
-		facts.Recorded = !c.provisioner.VolumeEnded(pv.Spec.ClaimRef.UID, pv.Name)
+		facts.Recorded = !c.provisioner.ClearForDeletion(pv.Spec.ClaimRef.UID, pv.Name)
 		facts.Clones = c.provisioner.Clones(pv.Spec.ClaimRef, c.protector.ReleasedAt(pv).Add(facts.Postponement))
 	}
 

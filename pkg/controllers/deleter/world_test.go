@@ -254,8 +254,8 @@ func (*world) OnReconnect(func()) {}
 func (*world) PVExists(context.Context, *corev1.PersistentVolume)                   {}
 func (w *world) OnOperationChange(f func(types.UID))                                { w.operationChanged = f }
 func (*world) UpcomingVolumes(provisioning.Volume, types.UID) []provisioning.Volume { return nil }
-func (w *world) VolumeEnded(types.UID, string) bool                                 { return !w.recorded.Load() }
-func (*world) Retain(*corev1.PersistentVolume) error                                { return nil }
+func (w *world) ClearForDeletion(types.UID, string) bool                            { return !w.recorded.Load() }
+func (*world) ClearForRetention(*corev1.PersistentVolume) error                     { return nil }
 func (*world) Clones(*corev1.ObjectReference, time.Time) []guard.Clone              { return nil }
 func (*world) Circumstances(types.UID) rebind.Circumstances                         { return rebind.Circumstances{} }
 

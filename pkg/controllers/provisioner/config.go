@@ -58,10 +58,11 @@ type Ownership interface {
 
 	// Contends reports whether the sidecars, not the scheduler, select the node for a class's claims.
 	Contends(class *storagev1.StorageClass) bool
-	// Taken is called for each claim for which another node has been selected.
-	Taken(claim *corev1.PersistentVolumeClaim)
-	// GaveBack is called before this node deselects itself, because it can't create the claim's volume.
-	GaveBack(claim types.UID)
+	// NoteTaken is called for each claim for which another node has been selected.
+	NoteTaken(claim *corev1.PersistentVolumeClaim)
+	// NoteGivenBack is called before this node deselects itself, because it can't create the claim's
+	// volume.
+	NoteGivenBack(claim types.UID)
 }
 
 // Config describes a Controller. All fields are required unless they say otherwise.

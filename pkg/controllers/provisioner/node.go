@@ -87,7 +87,7 @@ func (c *Controller) unsetNode(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, node string,
 ) provisioning.Input {
 	if c.ownership != nil {
-		c.ownership.GaveBack(claim.UID)
+		c.ownership.NoteGivenBack(claim.UID)
 	}
 
 	var removed bool
@@ -156,7 +156,7 @@ func (c *Controller) isOfOtherNode(claim *corev1.PersistentVolumeClaim) bool {
 // leaveToOtherNode counts a claim of another node as ignored, and doesn't queue it. Every instance
 // gets the events of all claims, so queuing them would waste workers.
 func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
-	c.ownership.Taken(claim)
+	c.ownership.NoteTaken(claim)
 	c.ownership.Forget(claim.UID)
 	c.noteIgnored(claim, provisioning.IgnoredNode)
 }

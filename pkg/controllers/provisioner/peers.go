@@ -60,21 +60,22 @@ func (c *Controller) ForSource(key string) bool {
 	return !c.operations.IsReady() || c.states.Recovered.FromSource(key) || c.states.HasSource(key)
 }
 
-// VolumeEnded hastens the clearing of the claim's records for the named volume, and reports whether
-// no Lease has one anymore. Until then the volume must not be deleted, because a later process would
-// recreate it. It also returns true once the store gives up waiting for the API server. An operation
-// for another volume doesn't count, so it can't delay the deletion of a PV that the claim was bound to.
+// ClearForDeletion hastens the clearing of the claim's records for the named volume, and reports
+// whether no Lease has one anymore. Until then the volume must not be deleted, because a later
+// process would recreate it. It also returns true once the store gives up waiting for the API
+// server. An operation for another volume doesn't count, so it can't delay the deletion of a PV
+// that the claim was bound to.
 //
 // If it returns false, the callbacks of OnOperationChange are called when the answer may have
 // changed. It is safe for concurrent use.
-func (c *Controller) VolumeEnded(claim types.UID, volumeName string) bool {
+func (c *Controller) ClearForDeletion(claim types.UID, volumeName string) bool {
 	return c.operations.ClearForDeletion(claim, volumeName)
 }
 
-// Retain must be called before the finalizer is removed from a PersistentVolume whose reclaim
-// policy was changed to Retain. If it returns an error, the finalizer must stay; see
+// ClearForRetention must be called before the finalizer is removed from a PersistentVolume whose
+// reclaim policy was changed to Retain. If it returns an error, the finalizer must stay; see
 // operations.Store.ClearForRetention. It is safe for concurrent use.
-func (c *Controller) Retain(pv *corev1.PersistentVolume) error {
+func (c *Controller) ClearForRetention(pv *corev1.PersistentVolume) error {
 	c.endForeignRecords(pv)
 	return c.operations.ClearForRetention(pv.Name)
 }

@@ -147,7 +147,7 @@ func TestCloneThatWasGivenBackReachesTheLastNode(t *testing.T) {
 		w.claims.put(boundClaim("source", "full").Obj())
 		last := w.contenders(clone)[7]
 
-		last.Taken(clone)
+		last.NoteTaken(clone)
 		if reads := w.readsWithin(time.Second, last, clone, immediateClass()); len(reads) > 0 || !last.Contention.Has(clone.UID) {
 			t.Errorf("the node reads after %v, and contends: %t", reads, last.Contention.Has(clone.UID))
 		}

@@ -91,7 +91,7 @@ func (p *Protector) checkRecordCleared(logger klog.Logger, pv *corev1.Persistent
 	if pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		return true
 	}
-	err := p.provisioner.Retain(pv)
+	err := p.provisioner.ClearForRetention(pv)
 	if err == nil {
 		return true
 	}

@@ -23,9 +23,9 @@ const finalizerWorkers = 2
 
 // Provisioner is what the Protector needs from the provisioner when it removes a finalizer.
 type Provisioner interface {
-	// Retain returns an error while a Lease may record a CreateVolume call from which a later process
-	// would delete the volume of pv.
-	Retain(pv *corev1.PersistentVolume) error
+	// ClearForRetention returns an error while a Lease may record a CreateVolume call from which a
+	// later process would delete the volume of pv.
+	ClearForRetention(pv *corev1.PersistentVolume) error
 	// ReportPV tells the administrator to look for the volume of pv.
 	ReportPV(ctx context.Context, pv *corev1.PersistentVolume, reason provisioning.ReportReason, event provisioning.Event)
 }
