@@ -125,8 +125,8 @@ var featureFaults = []coreFault{
 
 	// The read before a data source is copied into reused storage.
 	{
-		"CopySentForAStaleClaim", only(provisioner, "TestCopyIntoAReusedDirectoryIsNotRepeatedForAStaleClaim"),
-		provisioner + "/internal/sharing/copies.go", "claimstate.IsBoundOrDeleted(liveClaim)", unmet,
+		"CopySentForAStaleClaim", only(provisioner, "TestCloneIntoAReusedDirectoryIsNotRepeatedForAStaleClaim"),
+		provisioner + "/internal/sharing/overwrite.go", "claimstate.IsBoundOrDeleted(liveClaim)", unmet,
 	},
 
 	// Leader election and the start.

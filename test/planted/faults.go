@@ -41,8 +41,8 @@ var (
 var otherFaults = []fault{
 	// The sidecar writes no operation to a Lease.
 	{"NoRecord", []suite{window("RecordSurvivesKill"), {e2e, "^TestRecordOfABoundVolumeIsShownAsFinished$"}, stories}, []shortcut{
-		{provisioner, "recordOperation", "provisioning.Recorded{}"},
-		{provisioner, "recordChanges", "provisioning.Recorded{}"},
+		{provisioner, "admitFirstCall", "provisioning.Recorded{}"},
+		{provisioner, "rewriteRecord", "provisioning.Recorded{}"},
 	}},
 	// It creates a volume while the driver deletes its directory.
 	{"CreateBesideDeletion", []suite{{e2e, "^TestNewClaimsKeepTheirDirectoriesAfterDeleteAndApply$/within"}, stories}, []shortcut{
