@@ -97,7 +97,7 @@ func (e *ClaimExplanation) noteMistakenSettings(class *storagev1.StorageClass, d
 // noteSpaceOfDelayedVolumes applies if the driver has no room for the claim. It adds how much space
 // is taken by released volumes that wait for their delete delay.
 func (inv *invocation) noteSpaceOfDelayedVolumes(explainer *Explainer, expl *ClaimExplanation) {
-	shortage := waits.Shortage(expl.wait, (*waits.Failure)(expl.LastFailure))
+	shortage := waits.Shortage(expl.wait, expl.LastFailure)
 	lacksSpace := shortage != "" && expl.Claim.Spec.VolumeName == ""
 	// external-provisioner ignores delete delays, so no volume waits for one.
 	if !lacksSpace || explainer.runsExternalProvisioner() {

@@ -97,7 +97,7 @@ func (inv *invocation) setLimitedStatus(expl *ClaimExplanation) {
 	expl.setStatusFromWait(wait)
 
 	// A retry is useless if the failure lasts until an object or the driver changes.
-	failure := (*waits.Failure)(expl.LastFailure)
+	failure := expl.LastFailure
 	if !failure.NeedsChange() {
 		expl.noteProvisioningRetry(inv.Work.RetryMax)
 	}

@@ -111,7 +111,7 @@ func (x *Explainer) observeWait(
 
 	facts.NodeSelected = cluster.NodeSelected(claim)
 	facts.Events, facts.EventsErr = x.observeEvents(ctx, &expl.Explanation, claim)
-	expl.LastFailure = (*Failure)(facts.LastFailure())
+	expl.LastFailure = facts.LastFailure()
 	if !waits.ClaimWaits(claim) {
 		expl.Status = StatusIdle
 		expl.Cause = "it is bound to PersistentVolume " + claim.Spec.VolumeName

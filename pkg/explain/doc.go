@@ -54,6 +54,5 @@
 //   - application.go explains a pod or workload by choosing one of its claims.
 //   - all.go explains every waiting object (--all-namespaces), and all_output.go prints the list.
 //
-// claim_notes.go and retry.go have notes about what happens next. deprecated.go keeps released
-// functions working.
+// claim_notes.go and retry.go have notes about what happens next.
 package explain

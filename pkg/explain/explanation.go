@@ -3,7 +3,6 @@ package explain
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -60,7 +59,7 @@ type Explanation struct {
 	// Checks are in the order in which the controller runs them.
 	Checks []Check
 	// LastFailure is the newest warning about the object's provisioning or deletion, or nil.
-	LastFailure *Failure
+	LastFailure *waits.Failure
 	// Notes are sentences about what happens before and after the call, and about what else may
 	// keep the object waiting.
 	Notes []string
@@ -87,24 +86,6 @@ type Explanation struct {
 	selectedNode string
 	// clock is the clock of the Explainer.
 	clock *serverclock.Clock
-}
-
-// Failure is the newest Warning event of an object.
-type Failure struct {
-	// Reason is the reason of the event.
-	Reason string
-	// Message is the message of the event.
-	Message string
-	// Count is how many times the event was recorded.
-	Count int32
-	// Last is when the event was last recorded.
-	Last time.Time
-}
-
-// isFailedAttempt reports whether f, which may be nil, is about a failed attempt to provision or
-// delete the volume.
-func (f *Failure) isFailedAttempt() bool {
-	return (*waits.Failure)(f).OfAttempt()
 }
 
 // ClaimExplanation is the Explanation of a claim.

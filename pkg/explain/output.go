@@ -201,7 +201,7 @@ func (r *reportJSON) setExplanation(expl Explanation) {
 	r.Answer = expl.Answer
 	r.Status = expl.Status
 	r.StatusCause = expl.Cause
-	r.LastFailure = (*waits.Failure)(expl.LastFailure)
+	r.LastFailure = expl.LastFailure
 	r.Notes = expl.Notes
 
 	r.Checks = make([]reportCheck, 0, len(expl.Checks))

@@ -35,7 +35,7 @@ func (e *ClaimExplanation) noteProvisioningRetry(maxBackoff time.Duration) {
 // attempt has failed and a sidecar would make another. purpose completes the phrase "To ..., run".
 func (e *Explanation) noteRetryCommand(maxBackoff time.Duration, purpose string, retryCommand hint.Line) {
 	makesNoAttempt := e.Answer == AnswerNothing || e.Answer == AnswerWait || e.Answer == AnswerNoDriver
-	if !e.LastFailure.isFailedAttempt() || makesNoAttempt || e.hasFailed("SidecarRunning") {
+	if !e.LastFailure.OfAttempt() || makesNoAttempt || e.hasFailed("SidecarRunning") {
 		return
 	}
 

@@ -63,7 +63,7 @@ func (x *Explainer) statusFromChecks(expl *Explanation) (status Status, cause st
 	switch {
 	case failedCause != "" && !isUncertainRefusal:
 		return StatusBlocked, failedCause
-	case expl.LastFailure.isFailedAttempt():
+	case expl.LastFailure.OfAttempt():
 		return StatusFailing, expl.LastFailure.Message
 	case failedCause != "":
 		return StatusUnknown, "unless the sidecar's configuration differs from the assumed one: " + failedCause

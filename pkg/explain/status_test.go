@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -16,19 +17,21 @@ import (
 
 func TestStatus(t *testing.T) {
 	t.Parallel()
-	failure := func(message string) *Failure { return &Failure{Reason: "ProvisioningFailed", Message: message} }
+	failure := func(message string) *waits.Failure {
+		return &waits.Failure{Reason: "ProvisioningFailed", Message: message}
+	}
 	refusal := Check{Result: CheckFailed, Cause: "too small"}
 	left := &operations.Record{Lease: &coordinationv1.Lease{}, Operation: &operations.Operation{Node: "other"}}
 	for name, tc := range map[string]struct {
 		check   Check
-		failure *Failure
+		failure *waits.Failure
 		record  *operations.Record
 		assumed []string
 		want    Status
 		cause   string
 	}{
 		"nothing in the way":           {want: StatusInProgress},
-		"a warning that is no failure": {failure: &Failure{Reason: "OperationNotRecorded"}, want: StatusInProgress},
+		"a warning that is no failure": {failure: &waits.Failure{Reason: "OperationNotRecorded"}, want: StatusInProgress},
 		"events cannot be listed":      {check: Check{Result: CheckUnknown, Cause: "no right"}, want: StatusUnknown, cause: "no right"},
 		"assumed capabilities":         {check: Check{Type: "DriverCapable", Result: CheckPassed}, assumed: []string{"x"}, want: StatusUnknown},
 		"a refusal":                    {check: refusal, want: StatusBlocked, cause: "too small"},
@@ -69,7 +72,7 @@ func TestAnotherFailureDoesNotConfirmAMissingSecret(t *testing.T) {
 	e := &ClaimExplanation{Plan: &provisioning.Plan{}}
 	e.Plan.Secrets.Provisioner = &corev1.SecretReference{Namespace: "shop", Name: "key"}
 	e.Answer = AnswerCreate
-	e.LastFailure = &Failure{Reason: "ProvisioningFailed", Message: "full"}
+	e.LastFailure = &waits.Failure{Reason: "ProvisioningFailed", Message: "full"}
 
 	x.observeSecret(t.Context(), e)
 

@@ -141,7 +141,7 @@ func (x *Explainer) volumeFacts(
 		Failure:   waits.LastFailure(events),
 		EventsErr: eventsErr,
 	}
-	expl.LastFailure = (*Failure)(facts.Failure)
+	expl.LastFailure = facts.Failure
 
 	attachments, err := x.readAttachments(ctx, pv)
 	if err != nil {

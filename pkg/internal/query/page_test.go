@@ -79,7 +79,7 @@ func TestMarkedCommandCanBePasted(t *testing.T) {
 
 func TestCommandIsWholeOrAbsent(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{patch, `"csi-provisioner explain pv/pvc-65ceac87"`, "(kubectl logs -n ns pod -c driver)"} {
+	for _, command := range []string{patch, "kubectl logs -n ns pod -c driver"} {
 		for _, after := range []string{"", "; that keeps the data"} {
 			message := "the claim asks for the volume by name, so run " + command + after
 			for width := 20; width < len(message)+2; width++ {

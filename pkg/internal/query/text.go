@@ -36,16 +36,13 @@ func visibleLength(s string) int {
 	return utf8.RuneCountInString(Visible(s))
 }
 
-// wordOrCommand matches a whole command, or else a single word. Earlier releases didn't mark the
-// commands in their events, so a command can also be in quotes, in parentheses, or run up to the end
-// of its clause.
+// wordOrCommand matches a whole command, or else a single word. A command without backticks, such as
+// one in a driver's message, runs up to the end of its clause.
 //
 // No alternative may read past the place where it could begin again. Otherwise a text that repeats
 // the beginning would take quadratic time.
 var wordOrCommand = regexp.MustCompile(strings.Join([]string{
 	"\\(?`kubectl [^`]*`[).,:;]*",
-	`"(?:kubectl|csi-provisioner) [^"]*"\S*`,
-	`\(kubectl [^()]*\)\S*`,
 	`kubectl .*?(?:[;.] |$)`,
 	`\S+`,
 }, "|"))

@@ -52,10 +52,3 @@ func ParseRef(text string) (Ref, error) {
 	}
 	return Ref{Kind: kind, Name: name}, nil
 }
-
-// Arg returns the workload as an argument of kubectl, such as "deployment/NAME".
-//
-// Deprecated: Pass Kind.Arg and the name to hint.Spell, which checks the name.
-func (r Ref) Arg() string {
-	return r.Kind.Arg() + "/" + r.Name
-}
