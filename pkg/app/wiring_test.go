@@ -76,16 +76,15 @@ func checkWiring(t *testing.T, want, got wiring) {
 
 // notInWiring has the flags and feature gates that reach no part of wantedWiring, each with the reason.
 var notInWiring = map[string]string{
-	"--kubeconfig":                "TestKubeconfigReachesTheClients",
-	"--master":                    "TestKubeconfigReachesTheClients",
-	"--http-endpoint":             "TestHTTPServerHasAllMetrics",
-	"--metrics-address":           "TestHTTPServerHasAllMetrics",
-	"--metrics-path":              "TestHTTPServerHasAllMetrics",
-	"--enable-pprof":              "TestHTTPServerHasAllMetrics",
-	"--feature-gates":             "Each gate is an input.",
-	"--automaxprocs":              "TestProcessors",
-	"--version":                   "TestVersionAlwaysWins",
-	"--provisioning-marker-delay": "It has no effect.",
+	"--kubeconfig":      "TestKubeconfigReachesTheClients",
+	"--master":          "TestKubeconfigReachesTheClients",
+	"--http-endpoint":   "TestHTTPServerHasAllMetrics",
+	"--metrics-address": "TestHTTPServerHasAllMetrics",
+	"--metrics-path":    "TestHTTPServerHasAllMetrics",
+	"--enable-pprof":    "TestHTTPServerHasAllMetrics",
+	"--feature-gates":   "Each gate is an input.",
+	"--automaxprocs":    "TestProcessors",
+	"--version":         "TestVersionAlwaysWins",
 
 	"gate ReleaseLeaderElectionOnExit": "It has no effect.",
 	"gate AllAlpha":                    "It sets other gates.",

@@ -87,7 +87,7 @@ func flagOf(root *cobra.Command, arg string) *pflag.Flag {
 	return nil
 }
 
-// removedFlags maps flags of earlier external-provisioner releases to advice on what to do instead.
+// removedFlags maps flags of earlier releases, mostly of external-provisioner, to advice on what to do instead.
 var removedFlags = map[string]string{
 	"provisioner":                         "remove it, the driver reports its name",
 	"connection-timeout":                  "remove it, see --timeout",
@@ -97,6 +97,7 @@ var removedFlags = map[string]string{
 	"defaultFSType":                       "use --default-fstype",
 	"capacity-controller-deployment-mode": "use --enable-capacity, with --node-deployment where it was local",
 	"enable-node-deployment":              "use --node-deployment",
+	"provisioning-marker-delay":           "remove it, it had no effect",
 }
 
 // removedLoggingFlags are klog flags that external-provisioner used to have. They share one hint.

@@ -207,8 +207,6 @@ func (o *Options) validateCombinations(f *Findings) {
 		"--node-deployment with --leader-election: all nodes share one lease, so only one of them works: remove --leader-election")
 	f.warnIf(o.IsSet("volume-name-max-length") && o.Provisioning.VolumeNameTemplate.Text == "",
 		"--volume-name-max-length has no effect without --volume-name-template")
-	f.warnIf(o.IsSet("provisioning-marker-delay"),
-		"--provisioning-marker-delay has no effect: PVCs are no longer marked. Remove it, and see --operation-leases")
 }
 
 // addLogging adds the logging flags of component-base with shorter usage texts.

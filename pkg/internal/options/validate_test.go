@@ -195,7 +195,6 @@ func TestWarnings(t *testing.T) {
 		"a clean-up of no nodes":      {args: []string{"--node-deployment-cleanup"}, want: []string{"--node-deployment-cleanup has no effect without --node-deployment"}},
 		"a clean-up of nodes":         {args: []string{"--node-deployment", "--node-deployment-cleanup"}},
 		"swapped delays":              {args: []string{"--node-deployment", "--node-deployment-base-delay=60s", "--node-deployment-max-delay=20s"}, want: []string{"--node-deployment-max-delay (20s)"}},
-		"claims are not marked":       {args: []string{"--provisioning-marker-delay=0"}, want: []string{"--provisioning-marker-delay has no effect"}},
 		"the deprecated address":      {args: []string{"--metrics-address=:1"}, want: []string{"use --http-endpoint=:1"}},
 		"pprof without a server":      {args: []string{"--enable-pprof"}, want: []string{"--enable-pprof"}},
 		"KUBECONFIG over the flag":    {args: []string{"--kubeconfig=/b"}, env: Environment{Kubeconfig: "/a"}, want: []string{"KUBECONFIG (/a) overrides --kubeconfig (/b)"}},

@@ -55,7 +55,6 @@ func (w *Work) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&w.OperationLeases, "operation-leases", true,
 		"Record each CreateVolume operation in a Lease before the driver is called, so that a later process can finish it after a crash. "+
 			"If false, nothing is recorded, but operations that earlier processes recorded are still finished.")
-	fs.Duration("provisioning-marker-delay", 0, "Deprecated, has no effect. See --operation-leases.")
 	fs.DurationVar(&w.DrainTimeout, "shutdown-drain-timeout", 20*time.Second,
 		"How long to wait at shutdown for running CSI calls to finish and their PersistentVolumes to be saved. "+
 			"Keep it below the pod's terminationGracePeriodSeconds.")

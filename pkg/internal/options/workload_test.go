@@ -53,9 +53,10 @@ func TestOptionsOfSidecar(t *testing.T) {
 func TestOptionsOfSidecarThatRefusesThem(t *testing.T) {
 	t.Parallel()
 	for arg, want := range map[string]string{
-		"--enable-leader-election": "use --leader-election",
-		"--timeout=$(UNSET)":       `invalid argument "$(UNSET)"`,
-		"stray":                    "does not belong to a flag",
+		"--enable-leader-election":       "use --leader-election",
+		"--timeout=$(UNSET)":             `invalid argument "$(UNSET)"`,
+		"--provisioning-marker-delay=1s": "remove it, it had no effect",
+		"stray":                          "does not belong to a flag",
 	} {
 		if _, err := New(Environment{}).OfSidecar(sidecarWith(t, arg)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, want %s", arg, err, want)
