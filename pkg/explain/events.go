@@ -11,7 +11,6 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -50,7 +49,7 @@ func (x *Explainer) mayBeOutdated(ctx context.Context, event *corev1.Event, obje
 	}
 
 	switch event.Reason {
-	case settingwatch.Reason:
+	case wellknown.ReasonInvalidSetting:
 		// The event is about a mistaken setting.
 		return true
 	case "DeleteDelayLost":

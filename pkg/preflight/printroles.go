@@ -118,7 +118,7 @@ func (c *command) warnIfNotSidecar(ctx context.Context, client kubernetes.Interf
 // optionsForRoles returns the sidecar's options. It returns an error unless they show that the
 // sidecar uses its service account, and in which namespace that account needs the Role.
 func (c *command) optionsForRoles(sidecar *workload.Sidecar) (*options.Sidecar, error) {
-	opts, err := c.OfSidecar(sidecar)
+	opts, err := sidecar.Options(c.Options)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the namespace of the Leases depends on the sidecar's arguments: %w", err)

@@ -62,7 +62,7 @@ func readDeployed(
 // checkSidecar parses and validates the arguments of a workload's sidecar, and returns its options.
 // If canContinue is false, nothing else can be checked, and the report says why.
 func (c *command) checkSidecar(report *Report, sidecar *workload.Sidecar) (opts *options.Sidecar, canContinue bool) {
-	opts, parseErr := c.OfSidecar(sidecar)
+	opts, parseErr := sidecar.Options(c.Options)
 
 	// standaloneErr is why the container would fail if it ran the standalone sidecar.
 	standaloneErr := parseErr

@@ -19,7 +19,7 @@
 //   - values.go has the types of flag values, such as a duration with days.
 //   - arguments.go drops stray arguments, and gives hints for flags that don't exist.
 //   - straybool.go refuses "true" or "false" after a boolean flag without "=".
-//   - workload.go reads the options of a sidecar in a pod, for the diagnostic commands.
+//   - sidecar.go reads the options of a sidecar in another process, for the diagnostic commands.
 //
 // # Parts that settings.go configures
 //

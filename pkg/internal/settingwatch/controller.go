@@ -20,10 +20,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
-
-// Reason is the reason of the events about mistaken settings, such as a misspelled annotation.
-const Reason = "InvalidSetting"
 
 // Cache provides the watched objects, and notifies the controller of their changes.
 // cluster.Informers implements it.
@@ -149,7 +147,7 @@ func (c *Controller) updateWarning(object events.Object, mistakes []string) {
 	}
 	if message := summarize(mistakes); c.running && c.lastWarning[object.GetUID()] != message {
 		c.lastWarning[object.GetUID()] = message
-		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, Reason, "Check the settings: %s", message)
+		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, wellknown.ReasonInvalidSetting, "Check the settings: %s", message)
 	}
 }
 

@@ -13,6 +13,7 @@
 //  4. sidecar.go extracts the sidecar's arguments.
 //  5. resolver.go finds the values of its environment variables, and environment.go expands them in
 //     the arguments.
+//  6. options.go parses them as the sidecar does.
 //
 // # Whether the sidecar runs
 //

@@ -113,7 +113,7 @@ func delaysOfPods(pods []*corev1.Pod, container string) (delays []time.Duration,
 			continue
 		}
 
-		opts, err := options.New(options.Environment{}).OfSidecar(sidecar)
+		opts, err := sidecar.Options(options.New(options.Environment{}))
 		if err != nil {
 			return nil, false
 		}

@@ -105,7 +105,7 @@ func (s Survey) setOptions(deployed *Deployed, sidecar *workload.Sidecar, err er
 		deployed.OptionsErr = err
 		return
 	}
-	deployed.Options, err = s.Caller.OfSidecar(sidecar)
+	deployed.Options, err = sidecar.Options(s.Caller)
 	if err != nil {
 		deployed.OptionsErr = err
 		return

@@ -1,4 +1,4 @@
-package options
+package workload
 
 import (
 	"fmt"
@@ -7,15 +7,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/pflag"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 )
 
 // sidecarWith returns a sidecar in the namespace "storage" whose variable HIDDEN is in a Secret.
-func sidecarWith(t *testing.T, args ...string) *workload.Sidecar {
+func sidecarWith(t *testing.T, args ...string) *Sidecar {
 	t.Helper()
-	s, err := workload.Find(t.Context(), nil, &corev1.Pod{
+	s, err := Find(t.Context(), nil, &corev1.Pod{
 		Namespace: "storage",
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "csi-provisioner", Args: args, Env: []corev1.EnvVar{
 			{Name: "ADDRESS", Value: "/csi/csi.sock"},
@@ -30,9 +31,14 @@ func sidecarWith(t *testing.T, args ...string) *workload.Sidecar {
 
 func TestOptionsOfSidecar(t *testing.T) {
 	t.Parallel()
-	caller := parse(t, Environment{PodNamespace: "mine"}, "--kubeconfig=/mine", "--timeout=1m", "--deletion-secret-namespaces=a,b")
-	s, err := caller.OfSidecar(sidecarWith(t, "run", "--csi-address=$(ADDRESS)", "", "--leader-election", "true",
-		"--worker-threads", "$(HIDDEN)", "--timeout=$(HIDDEN)", "--kubeconfig=/guest", "--deletion-secret-namespaces=c"))
+	caller := options.New(options.Environment{PodNamespace: "mine"})
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	caller.AddFlags(flags)
+	if err := flags.Parse([]string{"--kubeconfig=/mine", "--timeout=1m", "--deletion-secret-namespaces=a,b"}); err != nil {
+		t.Fatal(err)
+	}
+	s, err := sidecarWith(t, "run", "--csi-address=$(ADDRESS)", "", "--leader-election", "true",
+		"--worker-threads", "$(HIDDEN)", "--timeout=$(HIDDEN)", "--kubeconfig=/guest", "--deletion-secret-namespaces=c").Options(caller)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +64,7 @@ func TestOptionsOfSidecarThatRefusesThem(t *testing.T) {
 		"--provisioning-marker-delay=1s": "remove it, it had no effect",
 		"stray":                          "does not belong to a flag",
 	} {
-		if _, err := New(Environment{}).OfSidecar(sidecarWith(t, arg)); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := sidecarWith(t, arg).Options(options.New(options.Environment{})); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: %v, want %s", arg, err, want)
 		}
 	}

@@ -7,9 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
-	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // Sidecar holds the options of a sidecar that runs in another process. A diagnostic command such as
@@ -23,38 +20,10 @@ type Sidecar struct {
 	OwnKubeconfig bool
 }
 
-// OfSidecar returns the options that a sidecar in a pod gets from its arguments and environment. o has
-// the options of the diagnostic command, and a flag that is set there overrides the sidecar's flag.
-// OfSidecar fails if the sidecar could not parse its command line. Validate finds other mistakes.
-func (o *Options) OfSidecar(sidecar *workload.Sidecar) (*Sidecar, error) {
-	var unresolved []error
-	getenv := func(name string) string {
-		value, err := sidecar.Env.Lookup(name)
-		if err != nil {
-			unresolved = append(unresolved, err)
-		}
-		return value
-	}
-	env := Environment{
-		Kubeconfig:       getenv("KUBECONFIG"),
-		NodeName:         getenv("NODE_NAME"),
-		Namespace:        getenv("NAMESPACE"),
-		PodName:          getenv("POD_NAME"),
-		PodNamespace:     getenv("POD_NAMESPACE"),
-		AccountNamespace: sidecar.Namespace,
-		AccountPod:       process.Pod{Name: sidecar.Pod.Name},
-	}
-
-	s, err := o.OfArguments(sidecar.Args, env, sidecar.Env.Unresolved)
-	if err != nil {
-		return nil, err
-	}
-	s.Unresolved = append(s.Unresolved, unresolved...)
-	return s, nil
-}
-
-// OfArguments is like OfSidecar, but takes a command line without the program's name. It skips each
-// value for which checkResolved returns an error, such as a $(VAR) whose value isn't known.
+// OfArguments returns the options that a sidecar gets from its environment and its command line, which
+// lacks the program's name. o has the options of the diagnostic command, and a flag that is set there
+// overrides the sidecar's flag. A value is skipped if checkResolved returns an error for it, such as a
+// $(VAR) whose value isn't known.
 func (o *Options) OfArguments(args []string, env Environment, checkResolved func(string) error) (*Sidecar, error) {
 	s := &Sidecar{Options: New(env)}
 	s.Version = o.Version
