@@ -345,7 +345,7 @@ func functionName(function reflect.Value) string {
 // restClients returns those that a client of any type consists of.
 func restClients(v reflect.Value) (clients []*rest.RESTClient) {
 	v = indirect(v)
-	if v.Kind() != reflect.Struct || v.Type() == reflect.TypeFor[serverclock.Clock]() {
+	if v.Kind() != reflect.Struct {
 		return nil
 	}
 	if v.Type() == reflect.TypeFor[rest.RESTClient]() {

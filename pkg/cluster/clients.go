@@ -182,7 +182,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s client: %w", client.name, err)
 		}
-		*client.into = serverclock.Client{Interface: clientset, Clock: clock}
+		*client.into = clientset
 	}
 	if err := c.addJSONClients(cfg, settings.Provisioning, yielding); err != nil {
 		return nil, err

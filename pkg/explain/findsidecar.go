@@ -71,6 +71,7 @@ func (inv *invocation) searchLeaders(ctx context.Context, driverNames ...string)
 func (inv *invocation) searchLeader(ctx context.Context, driverName string) leaderSearch {
 	search := locate.Search{
 		Client:    inv.api.Lease,
+		Clock:     inv.api.Clock,
 		Driver:    driverName,
 		Namespace: inv.LeaseNamespace(),
 		Node:      inv.NodeName(),
@@ -106,7 +107,7 @@ func (inv *invocation) isBesideOnlySidecar() bool {
 }
 
 func (inv *invocation) survey(leadership locate.Leadership) locate.Survey {
-	return locate.Survey{Client: inv.api.Caches, Caller: inv.Options, Fallback: leadership.Namespace}
+	return locate.Survey{Client: inv.api.Caches, Clock: inv.api.Clock, Caller: inv.Options, Fallback: leadership.Namespace}
 }
 
 // findSidecar finds the driver's sidecar from its Leases and, unless the caller supplies the

@@ -82,7 +82,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	inv := &invocation{
 		command:    c,
 		api:        api,
-		clock:      serverclock.Of(api.Caches),
+		clock:      api.Clock,
 		leaders:    map[string]*leaderSearch{},
 		sidecars:   map[string]foundSidecar{},
 		secretErrs: map[types.NamespacedName]error{},

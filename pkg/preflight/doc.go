@@ -1,5 +1,5 @@
 // Package preflight implements the command check, which reports whether a sidecar would work with
-// its arguments, its driver and the cluster. Read reads facts from the API server, and Evaluate
+// its arguments, its driver and the cluster. It reads facts from the API server, and Evaluate
 // turns them into a Report. The package changes nothing in the cluster.
 //
 // The code uses these terms:

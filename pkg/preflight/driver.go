@@ -9,8 +9,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"k8s.io/client-go/kubernetes"
-
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
@@ -20,7 +19,7 @@ import (
 // identifyDriver returns the driver of a workload. The identity's Name is empty if the driver is
 // unknown. It also returns the inventory of the cluster, or nil if it needed none.
 func (c *command) identifyDriver(
-	ctx context.Context, report *Report, client kubernetes.Interface, deployed *locate.Deployed,
+	ctx context.Context, report *Report, clients *cluster.Clients, deployed *locate.Deployed,
 ) (driver.Identity, *locate.Inventory) {
 	if c.Driver != "" || c.IsSet("csi-address") {
 		return c.checkDriver(ctx, report), nil
@@ -28,7 +27,8 @@ func (c *command) identifyDriver(
 
 	// The driver can't be asked, because the workload's socket path means nothing on this machine.
 	survey := locate.Survey{
-		Client:     client,
+		Client:     clients.Caches,
+		Clock:      clients.Clock,
 		Caller:     c.Options,
 		Fallback:   deployed.Pod.Namespace,
 		SkipRights: true,

@@ -77,7 +77,7 @@ type Facts struct {
 	// now is the time by the API server's clock.
 	now time.Time
 
-	// The command reads the remaining fields itself, after ReadAs has returned.
+	// The command reads the remaining fields itself, after read has returned.
 
 	// secretProblems holds the problems with provisioner Secrets, by the name of the StorageClass.
 	secretProblems map[string]classProblem

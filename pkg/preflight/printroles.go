@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"sigs.k8s.io/yaml"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
@@ -86,7 +87,7 @@ func (c *command) roleManifests(ctx context.Context) (query.Answer, error) {
 	}
 
 	deployed := readDeployed(ctx, clients.Core, target, sidecar, opts)
-	classes, err := c.readDriverClasses(ctx, clients.Caches, deployed)
+	classes, err := c.readDriverClasses(ctx, clients, deployed)
 	if err != nil {
 		return nil, fmt.Errorf(
 			"the RBAC permissions depend on the driver's StorageClasses (--print-role does not): %w", err)
@@ -136,17 +137,17 @@ func (c *command) optionsForRoles(sidecar *workload.Sidecar) (*options.Sidecar, 
 // readDriverClasses returns the StorageClasses of the workload's driver. Finding none is an error,
 // because a misspelled --driver would otherwise silently result in too few permissions.
 func (c *command) readDriverClasses(
-	ctx context.Context, client kubernetes.Interface, deployed *locate.Deployed,
+	ctx context.Context, clients *cluster.Clients, deployed *locate.Deployed,
 ) ([]storagev1.StorageClass, error) {
 	var report Report
-	identity, _ := c.identifyDriver(ctx, &report, client, deployed)
+	identity, _ := c.identifyDriver(ctx, &report, clients, deployed)
 	driver := identity.Name
 	if driver == "" {
 		// identifyDriver has added one check, which says why the driver is unknown.
 		return nil, errors.New(report.Checks[0].Message)
 	}
 
-	all, err := client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
+	all, err := clients.Caches.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return nil, err
 	}

@@ -15,26 +15,21 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
-// Read reads the facts for a sidecar that has the permissions of client. It returns an error only
-// if its first request, which lists the StorageClasses, fails with anything but Forbidden. Other
-// errors are stored in the Facts.
-func Read(ctx context.Context, client kubernetes.Interface, settings Settings) (Facts, error) {
-	return ReadAs(ctx, client, client, settings)
-}
-
-// ReadAs is like Read, for a caller whose permissions differ from the sidecar's. The client caller
-// reads the objects, and the client account has the permissions of the sidecar.
-func ReadAs(ctx context.Context, caller, account kubernetes.Interface, settings Settings) (Facts, error) {
+// read reads the facts. The clients of the caller read the objects, and the client account has the
+// permissions of the sidecar. read returns an error only if its first request, which lists the
+// StorageClasses, fails with anything but Forbidden. Other errors are stored in the Facts.
+func read(ctx context.Context, callerClients *cluster.Clients, account kubernetes.Interface, settings Settings) (Facts, error) {
+	caller := callerClients.Core
 	var facts Facts
 	if err := facts.readClasses(ctx, caller, settings.inventory); err != nil {
 		return facts, fmt.Errorf("query the API server: %w", err)
 	}
 	// The Lease is judged as of this time, so it must be taken before the Lease is requested.
-	facts.now = serverclock.Of(caller).Now()
+	facts.now = callerClients.Clock.Now()
 
 	// Each of these reads writes to its own fields.
 	var review reviewer

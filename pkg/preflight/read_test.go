@@ -13,6 +13,9 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	metadatafake "k8s.io/client-go/metadata/fake"
 	k8stesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // Only what the settings need is asked for, and update stands in for patch.
@@ -30,7 +33,7 @@ func TestReadAsksForRights(t *testing.T) {
 		return true, review, nil
 	})
 	for level, want := range map[int][]string{-1: nil, 0: {"get pods"}, 1: {"get pods"}, 2: {"get pods", "get replicasets"}} {
-		f, err := Read(t.Context(), server, Settings{Driver: "d", Capacity: true, CapacityNamespace: "ns", OwnerLevel: level, Node: true})
+		f, err := read(t.Context(), &cluster.Clients{Core: server, Clock: &serverclock.Clock{}}, server, Settings{Driver: "d", Capacity: true, CapacityNamespace: "ns", OwnerLevel: level, Node: true})
 		if err != nil || f.User != "me" || len(f.Rights) != 2 {
 			t.Fatalf("%+v, %v", f, err)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // readLeaseCreation finds out whether the sidecar can create Leases in the namespace. The client
@@ -79,7 +78,7 @@ func readClusterLeaders(ctx context.Context, survey locate.Survey, settings Sett
 	requested := time.Now()
 	list := survey.Client.CoordinationV1().Leases(metav1.NamespaceAll).List
 	leases, err := locate.All[coordinationv1.Lease](ctx, locate.Named("leases", election.LeaseName(driver)), list)
-	asOf := serverclock.Of(survey.Client).At(requested)
+	asOf := survey.Clock.At(requested)
 	inventory := &locate.Inventory{Leases: leases, LeasesAsOf: asOf}
 
 	// The survey tells whether a leader in another namespace is an impostor, and otherwise names its

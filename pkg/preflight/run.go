@@ -112,7 +112,7 @@ func (c *command) runForWorkload(ctx context.Context, answer *checkAnswer) error
 	}
 
 	deployed := readDeployed(ctx, callerClients.Core, target, sidecar, opts)
-	identity, inventory := c.identifyDriver(ctx, report, callerClients.Caches, deployed)
+	identity, inventory := c.identifyDriver(ctx, report, callerClients, deployed)
 	accountClients, err := c.serviceAccountClients(ctx, callerClients, sidecar)
 	if err != nil {
 		return err
@@ -158,14 +158,14 @@ func (c *command) checkCluster(
 ) {
 	answer.Driver = settings.Driver
 
-	facts, err := ReadAs(ctx, caller.Core, account.Core, settings)
+	facts, err := read(ctx, caller, account.Core, settings)
 	if err != nil {
 		answer.AddObstacle(Failed, "APIServer", "%v", err)
 		return
 	}
 	classes := classesOf(settings.Driver, facts.Classes)
 	facts.secretProblems = readSecretProblems(ctx, account.Metadata, classes, facts.impersonationDenied)
-	survey := locate.Survey{Client: caller.Caches, Caller: c.Options, SkipRights: true}
+	survey := locate.Survey{Client: caller.Caches, Clock: caller.Clock, Caller: c.Options, SkipRights: true}
 	facts.clusterLeaders = readClusterLeaders(ctx, survey, settings)
 	if settings.deployed != nil {
 		facts.logErr = settings.deployed.ReadLog(ctx, caller.Core)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/kubernetes"
 )
 
 // tolerance is the largest difference between the clocks that is ignored. The Date header has only
@@ -25,20 +24,6 @@ type Clock struct{ latest atomic.Pointer[reading] }
 type reading struct {
 	date     time.Time
 	received time.Time
-}
-
-// Client is a client whose responses set a Clock.
-type Client struct {
-	kubernetes.Interface
-	Clock *Clock
-}
-
-// Of returns the Clock of a Client. For any other client, the result trusts the local clock.
-func Of(client kubernetes.Interface) *Clock {
-	if c, ok := client.(Client); ok {
-		return c.Clock
-	}
-	return &Clock{}
 }
 
 // Observe sets the clock from a response that has just arrived.

@@ -9,16 +9,15 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // connection is a client that also knows the API server's time. Deadlines count from that server's
 // timestamps, so the clock of a workstation must not decide whether a deadline has passed.
 type connection struct {
 	kubernetes.Interface
-	// clock returns the API server's time.
-	clock func() time.Time
+	clock locate.Clock
 	// workers is how many requests inParallel sends at a time. Zero means one.
 	workers int
 }
@@ -42,12 +41,11 @@ func connect(ctx context.Context, o *options.Options, mode access) (*connection,
 		return nil, err
 	}
 
-	client := clients.Caches
-	return &connection{Interface: client, clock: serverclock.Of(client).Now, workers: 32}, nil
+	return &connection{Interface: clients.Caches, clock: clients.Clock, workers: 32}, nil
 }
 
 // now returns the API server's time, cut to whole seconds like all timestamps of Kubernetes.
-func (c *connection) now() time.Time { return c.clock().UTC().Truncate(time.Second) }
+func (c *connection) now() time.Time { return c.clock.At(time.Now()).UTC().Truncate(time.Second) }
 
 // inParallel calls read for each index below n, concurrently. It makes every call even after ctx
 // has ended, so that each call records its error instead of leaving an empty result.

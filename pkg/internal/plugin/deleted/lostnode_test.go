@@ -4,7 +4,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -74,7 +73,7 @@ func TestDeletedOnALostNode(t *testing.T) {
 func TestUnreadableNodesAreNotLost(t *testing.T) {
 	t.Parallel()
 	s := simulate(t, onLostNode, deny("list", "nodes"))
-	seen, err := read(t.Context(), &connection{Interface: s.server, clock: func() time.Time { return noon }}, s.world.callerOptions, "team")
+	seen, err := read(t.Context(), &connection{Interface: s.server, clock: alwaysNoon{}}, s.world.callerOptions, "team")
 	s.check(err)
 	_, err = seen.decide(s.world.request)
 	s.check(err)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"k8s.io/client-go/kubernetes/fake"
 )
@@ -108,7 +107,7 @@ func undeleteAll(tb testing.TB, accident change) func() []byte {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	c := &connection{Interface: fake.NewClientset(w.class), clock: func() time.Time { return noon }}
+	c := &connection{Interface: fake.NewClientset(w.class), clock: alwaysNoon{}}
 
 	return func() []byte {
 		w.reindex()

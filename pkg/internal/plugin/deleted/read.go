@@ -74,6 +74,7 @@ func (s *snapshot) readInventory(ctx context.Context, c *connection, alongside .
 	noFlags := options.New(options.Environment{})
 	survey := locate.Survey{
 		Client:     c.Interface,
+		Clock:      c.clock,
 		Caller:     noFlags,
 		Fallback:   s.callerOptions.LeaseNamespace(),
 		SkipRights: true,

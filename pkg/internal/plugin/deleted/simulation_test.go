@@ -132,7 +132,7 @@ func (s *simulation) react(action clienttesting.Action) (bool, runtime.Object, e
 
 // newUndeleter starts a run of the command.
 func (s *simulation) newUndeleter(o *undeleteCommand) *undeleter {
-	c, w := &connection{Interface: s.server, clock: func() time.Time { return noon }}, *s.world
+	c, w := &connection{Interface: s.server, clock: alwaysNoon{}}, *s.world
 	w.pvs, w.workloadsByNamespace = stored[*corev1.PersistentVolume](s), map[string]workloads{}
 	w.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	for _, claim := range stored[*corev1.PersistentVolumeClaim](s) {
@@ -347,3 +347,8 @@ func (s *simulation) replacePod(original *corev1.Pod, pods []*corev1.Pod) func()
 }
 
 func serves(p *corev1.Pod) bool { return p.DeletionTimestamp == nil && len(p.Status.Conditions) > 0 }
+
+// alwaysNoon is a clock that stands still.
+type alwaysNoon struct{}
+
+func (alwaysNoon) At(time.Time) time.Time { return noon }

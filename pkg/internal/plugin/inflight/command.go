@@ -81,7 +81,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 
-	search := locate.Search{Client: clients.Lease, Driver: driverName, Node: c.NodeName()}
+	search := locate.Search{Client: clients.Lease, Clock: clients.Clock, Driver: driverName, Node: c.NodeName()}
 	if !c.allNamespaces {
 		// The search falls back to this namespace if the user isn't allowed to read all namespaces.
 		search.Namespace = cmp.Or(c.namespace, c.LeaseNamespace())

@@ -14,7 +14,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -33,7 +32,7 @@ func addOperations(
 		if firstPVErr == nil {
 			firstPVErr = pvErr
 		}
-		entry := newOperationReport(record, hasPV, serverclock.Of(clients.Caches).Now())
+		entry := newOperationReport(record, hasPV, clients.Clock.Now())
 		entry.PersistentVolumeUnknown = pvErr != nil
 
 		if op := record.Operation; op != nil && entry.State != stateFinished {

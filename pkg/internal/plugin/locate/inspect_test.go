@@ -11,6 +11,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // The command explain promises the delete delay that it finds in the arguments of this pod.
@@ -37,7 +38,7 @@ func TestOnlyAnUndoubtedLeaderIsInspected(t *testing.T) {
 			return true, &authorizationv1.SubjectAccessReview{Status: authorizationv1.SubjectAccessReviewStatus{Allowed: !tc.isDenied}}, tc.reviewErr
 		})
 
-		survey := Survey{Client: client, Caller: options.New(options.Environment{})}
+		survey := Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{})}
 		if _, err := survey.InspectLeader(t.Context(), pod, tc.leadership); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}

@@ -18,7 +18,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
@@ -60,10 +59,17 @@ func (inv *Inventory) Err() error {
 	return errors.Join(inv.PodsErr, inv.WorkloadsErr, inv.LeasesErr, inv.ClassesErr, inv.RegisteredErr)
 }
 
+// Clock is the API server's clock, by which Leases expire.
+type Clock interface {
+	// At converts a result of time.Now to the API server's time.
+	At(local time.Time) time.Time
+}
+
 // Survey reads an Inventory, with one list for each kind of object and a few requests for each
 // sidecar.
 type Survey struct {
 	Client kubernetes.Interface
+	Clock  Clock
 	// Caller are the options of the calling command. Flags that the user gave override those of the
 	// sidecars.
 	Caller *options.Options
@@ -99,7 +105,7 @@ func (s Survey) Read(ctx context.Context, alongside ...func()) *Inventory {
 		func() { Together(alongside...) },
 	)
 
-	inv.LeasesAsOf = serverclock.Of(s.Client).At(requested)
+	inv.LeasesAsOf = s.Clock.At(requested)
 	inv.Sidecars = attachPods(sidecars, pods)
 	slices.SortStableFunc(inv.Sidecars, func(a, b *Deployed) int {
 		return strings.Compare(a.Pod.Namespace+" "+a.Name, b.Pod.Namespace+" "+b.Name)

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -59,7 +60,7 @@ func TestLeadership(t *testing.T) {
 		"an expired operation":       {records: record("", time.Hour), want: "unknown"},
 		"the operation of some node": {records: record("n", 0), want: "unknown"},
 	} {
-		search := Search{Client: fake.NewClientset(tc.leases...), Driver: "d"}
+		search := Search{Client: fake.NewClientset(tc.leases...), Clock: &serverclock.Clock{}, Driver: "d"}
 		leaders := search.LeaderLeases(t.Context())
 		leaders.asOf = now
 		l := search.Leadership(leaders, tc.records)
@@ -84,7 +85,7 @@ func TestOperationsByName(t *testing.T) {
 	client.PrependReactor("list", "leases", func(clienttesting.Action) (bool, runtime.Object, error) {
 		return true, nil, apierrors.NewForbidden(coordinationv1.Resource("leases"), "", errors.New("no"))
 	})
-	records, unseen, err := Search{Client: client, Driver: "d", Namespace: "ns"}.Operations(t.Context())
+	records, unseen, err := Search{Client: client, Clock: &serverclock.Clock{}, Driver: "d", Namespace: "ns"}.Operations(t.Context())
 	if err != nil || len(records) != 1 || unseen == nil || !strings.Contains(unseen.Error(), "other nodes") {
 		t.Errorf("found %+v, unseen %v, error %v", records, unseen, err)
 	}

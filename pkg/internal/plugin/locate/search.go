@@ -14,7 +14,6 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -22,6 +21,7 @@ import (
 // user lacks the permissions for that, it reads as much as it can.
 type Search struct {
 	Client kubernetes.Interface
+	Clock  Clock
 	// Driver is the name of the driver. For Operations, "" stands for all drivers.
 	Driver string
 	// Namespace is searched if the user is not allowed to list Leases in all namespaces. If it is
@@ -61,7 +61,7 @@ func (s Search) Operations(ctx context.Context) (records []operations.Record, un
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the operations: %w", err)
 	}
-	return dated(records, serverclock.Of(s.Client).At(requested)), unseen, nil
+	return dated(records, s.Clock.At(requested)), unseen, nil
 }
 
 // LeaderLeases are the leader Leases of one driver, as one read has found them.
@@ -85,7 +85,7 @@ func (s Search) LeaderLeases(ctx context.Context) LeaderLeases {
 			leases = append(leases, lease)
 		}
 	}
-	return LeaderLeases{leases: leases, err: listErr, asOf: serverclock.Of(s.Client).At(requested)}
+	return LeaderLeases{leases: leases, err: listErr, asOf: s.Clock.At(requested)}
 }
 
 // Leadership returns which process works for the driver according to its leader Leases and records.

@@ -9,7 +9,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 const statusHelp = `csi-provisioner status shows, for each CSI driver, whether its sidecar
@@ -74,7 +73,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 
-	snap, err := read(ctx, clients.Caches, commandOptions, cmp.Or(c.namespace, defaultNamespace), c.BesideSidecar)
+	snap, err := read(ctx, clients, commandOptions, cmp.Or(c.namespace, defaultNamespace), c.BesideSidecar)
 	if err != nil {
 		return nil, err
 	}
@@ -83,7 +82,7 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 	result := judge(snap, view{
 		onlyDriver: c.onlyDriver,
 		namespace:  c.namespace,
-		now:        serverclock.Of(clients.Caches).Now(),
+		now:        clients.Clock.Now(),
 		caller:     c.Options,
 	})
 	result.ClientVersion = c.Version

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
@@ -80,9 +81,10 @@ func newSnapshot() *snapshot {
 // The error of a list is stored in the snapshot. read itself fails only if the API server doesn't
 // answer, or if ctx ends.
 func read(
-	ctx context.Context, client kubernetes.Interface, caller *options.Options, fallbackNamespace string,
+	ctx context.Context, clients *cluster.Clients, caller *options.Options, fallbackNamespace string,
 	inSidecarContainer bool,
 ) (*snapshot, error) {
+	client := clients.Caches
 	s := newSnapshot()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
 	if err != nil {
@@ -92,6 +94,7 @@ func read(
 
 	survey := locate.Survey{
 		Client:     client,
+		Clock:      clients.Clock,
 		Caller:     caller,
 		Fallback:   fallbackNamespace,
 		OnPod:      s.pods.Add,

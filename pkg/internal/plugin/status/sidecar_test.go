@@ -18,6 +18,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // threeSidecars returns a cluster in which one pod leads the drivers a, b and c from the containers x, y and z.
@@ -41,7 +42,7 @@ func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployme
 	change(deployment, pod)
 	client := fake.NewClientset(append(objects, deployment, pod)...)
 	s := newSnapshot()
-	s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
+	s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
 	s.LeasesAsOf = now
 	return s
 }
@@ -103,7 +104,7 @@ func TestAWorkloadFoundByEliminationIsAPossibility(t *testing.T) {
 		}}
 		client := fake.NewClientset(deployment, &storagev1.CSIDriver{Name: name}, healthy().Classes["fast"])
 		s := newSnapshot()
-		s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
+		s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
 
 		if got := textOf(judge(s, view{now: now})); !strings.Contains(got, want) {
 			t.Errorf("with socket %s, want %q in: %s", socket, want, got)
@@ -124,7 +125,7 @@ func TestReviewThatTimesOutIsReported(t *testing.T) {
 				return true, nil, refused("subjectaccessreviews")
 			})
 			s := newSnapshot()
-			s.Inventory = locate.Survey{Client: client, Caller: options.New(options.Environment{})}.Read(t.Context())
+			s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{})}.Read(t.Context())
 
 			if got := textOf(judge(s, view{now: now})); strings.Contains(got, "access review timed out") != wantsWarning {
 				t.Errorf("after a review of %s, want a warning: %t, got: %s", takes, wantsWarning, got)
