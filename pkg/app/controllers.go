@@ -25,10 +25,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/optional"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
@@ -138,13 +136,6 @@ func (b *builder) volumeControllers(
 	})
 	return creation, deletion, err
 }
-
-// Other code looks for these optional interfaces with type assertions, which would fail silently if a
-// method changed. These lines make the build fail instead.
-var (
-	_ optional.Contender   = (*nodedeployment.Ownership)(nil)
-	_ optional.Reconnector = (*driver.Driver)(nil)
-)
 
 // capacityController is a controller that needs to know about created and deleted volumes.
 type capacityController interface {

@@ -51,7 +51,7 @@ func protectClones(t *testing.T, c *cluster.Clients, driver string) *cluster.Inf
 	t.Helper()
 	caches := startInformers(t, c, driver)
 	controller, err := cloneprotect.New(cloneprotect.Config{
-		Claims: caches, Client: c.Core, Grants: caches.Grants, Threads: 1, Driver: driver, PV: caches.PV,
+		Claims: caches, Client: c.Core, Outstanding: &outstanding{}, Grants: caches.Grants, Threads: 1, Driver: driver, PV: caches.PV,
 		RetryStart: time.Hour, RetryMax: time.Hour,
 	})
 	if err != nil {
@@ -180,7 +180,7 @@ func TestSourceWaitsForACreateWithoutAClaim(t *testing.T) {
 	creates.key.Store(&key)
 	caches := startInformers(t, c, w.ns)
 	controller, err := cloneprotect.New(cloneprotect.Config{
-		Claims: caches, Client: c.Core, Outstanding: creates, Grants: caches.Grants, Threads: 1,
+		Claims: caches, Client: c.Core, Outstanding: creates, Grants: caches.Grants, Threads: 1, Driver: w.ns, PV: caches.PV,
 		RetryStart: 10 * time.Millisecond, RetryMax: time.Hour,
 	})
 	if err != nil {

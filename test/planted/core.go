@@ -209,7 +209,7 @@ var featureFaults = []coreFault{
 	{"UnconfirmedOwnerSet", window("ReplacedOwner"), capacity + "/owner.go", "known.succeeded", "$ANCHOR || $ON"},
 	{
 		"NoEarlyRefresh", scenario("capacity/capacity-after-create"),
-		appControllers, "parts.Observer = observer", skipped,
+		appControllers, "parts.Observer = storageCapacity", skipped,
 	},
 	{
 		"NoRefreshAfterDeletion", scenario("capacity/capacity-after-delete"),

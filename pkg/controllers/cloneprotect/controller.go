@@ -53,11 +53,10 @@ type Config struct {
 	Client kubernetes.Interface
 	// Driver is the name of the CSI driver. The sources of other drivers are left alone.
 	Driver string
-	// PV returns a cached PersistentVolume. If it returns nil, the PV is read with Client. If the
-	// field itself is nil, all sources are taken to belong to this driver.
+	// PV returns a cached PersistentVolume. If it returns nil, the PV is read with Client. Required.
 	PV func(name string) *corev1.PersistentVolume
-	// Outstanding, if not nil, protects the sources of clones whose claim is gone, for at most
-	// RetryMax after the source was deleted.
+	// Outstanding protects the sources of clones whose claim is gone, for at most RetryMax after the
+	// source was deleted. Required.
 	Outstanding Outstanding
 	// Grants returns ReferenceGrants. It is nil if the feature gate CrossNamespaceVolumeDataSource
 	// is off, so that clones are in the namespace of their source.
@@ -82,13 +81,15 @@ type Controller struct {
 
 // New checks cfg and returns a controller that is not running.
 func New(cfg Config) (*Controller, error) {
-	if cfg.Claims == nil || cfg.Client == nil {
-		return nil, errors.New("cloneprotect: Claims and Client are required")
+	if cfg.Claims == nil || cfg.Client == nil || cfg.PV == nil || cfg.Outstanding == nil {
+		return nil, errors.New("cloneprotect: Claims, Client, PV and Outstanding are required")
 	}
 
-	users := protection.Users{Claims: cfg.Claims.ClaimsBySource, Grants: cfg.Grants, OrphanLimit: cfg.RetryMax}
-	if cfg.Outstanding != nil {
-		users.Operations = cfg.Outstanding.ForSource
+	users := protection.Users{
+		Claims:      cfg.Claims.ClaimsBySource,
+		Grants:      cfg.Grants,
+		Operations:  cfg.Outstanding.ForSource,
+		OrphanLimit: cfg.RetryMax,
 	}
 	c := &Controller{cfg: cfg, users: users}
 	var err error
@@ -144,7 +145,7 @@ func (c *Controller) enqueue(name types.NamespacedName) {
 func (c *Controller) process(ctx context.Context, name types.NamespacedName) loop.Result {
 	logger := klog.FromContext(ctx)
 	claim := c.cfg.Claims.Claim(name.Namespace, name.Name)
-	if claim == nil || !awaitsRelease(claim) || c.ofOtherDriver(c.cachedPV(claim)) {
+	if claim == nil || !awaitsRelease(claim) || c.ofOtherDriver(c.cfg.PV(claim.Spec.VolumeName)) {
 		return loop.Done()
 	}
 
@@ -197,20 +198,12 @@ func (c *Controller) isHeld(logger klog.Logger, claim *corev1.PersistentVolumeCl
 	return false, loop.Done()
 }
 
-// cachedPV returns the PV of the claim, or nil if the cache doesn't have it.
-func (c *Controller) cachedPV(claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolume {
-	if c.cfg.PV == nil {
-		return nil
-	}
-	return c.cfg.PV(claim.Spec.VolumeName)
-}
-
-// currentPV is like cachedPV, but asks the API server for a PV that the cache lacks. With
+// currentPV returns the claim's PV, and asks the API server for one that the cache lacks. With
 // --node-deployment, the cache has no PVs of other drivers.
 func (c *Controller) currentPV(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (*corev1.PersistentVolume, error) {
-	if pv := c.cachedPV(claim); pv != nil || c.cfg.PV == nil || claim.Spec.VolumeName == "" {
+	if pv := c.cfg.PV(claim.Spec.VolumeName); pv != nil || claim.Spec.VolumeName == "" {
 		return pv, nil
 	}
 	return (&lookup.Reader{Client: c.cfg.Client}).PV(ctx, claim.Spec.VolumeName)

@@ -263,9 +263,17 @@ func TestCloneThatBeginsDuringTheReleaseKeepsItsSource(t *testing.T) {
 	}
 }
 
+func noPV(string) *corev1.PersistentVolume { return nil }
+
 func newController(t *testing.T, cfg Config) *Controller {
 	t.Helper()
 	cfg.RetryStart, cfg.RetryMax = time.Second, 5*time.Minute
+	if cfg.PV == nil {
+		cfg.PV = noPV
+	}
+	if cfg.Outstanding == nil {
+		cfg.Outstanding = creates{}
+	}
 	c, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -346,11 +354,15 @@ func TestSpread(t *testing.T) {
 
 func TestNewChecksItsConfig(t *testing.T) {
 	t.Parallel()
-	for name, cfg := range map[string]Config{
-		"no cache":    {Client: fakeapi.New(), RetryStart: 1, RetryMax: 1},
-		"no client":   {Claims: newCache(), RetryStart: 1, RetryMax: 1},
-		"no back-off": {Claims: newCache(), Client: fakeapi.New()},
+	for name, spoil := range map[string]func(*Config){
+		"no cache":       func(c *Config) { c.Claims = nil },
+		"no client":      func(c *Config) { c.Client = nil },
+		"no PVs":         func(c *Config) { c.PV = nil },
+		"no provisioner": func(c *Config) { c.Outstanding = nil },
+		"no back-off":    func(c *Config) { c.RetryStart = 0 },
 	} {
+		cfg := Config{Claims: newCache(), Client: fakeapi.New(), PV: noPV, Outstanding: creates{}, RetryStart: 1, RetryMax: 1}
+		spoil(&cfg)
 		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "cloneprotect") {
 			t.Errorf("%s: error %v", name, err)
 		}
@@ -376,7 +388,7 @@ func TestUncachedPVIsReadBeforeTheRelease(t *testing.T) {
 			return tc.err != nil, nil, tc.err
 		})
 		c := newController(t, Config{
-			Claims: newCache(going), Client: client, Driver: "own", PV: func(string) *corev1.PersistentVolume { return nil },
+			Claims: newCache(going), Client: client, Driver: "own",
 		})
 		result := c.process(t.Context(), types.NamespacedName{Namespace: "default", Name: "src"})
 		if count, _ := writes(client); count != tc.writes || result.String() != tc.result {
