@@ -48,17 +48,15 @@ func (x *Explainer) explainVerdict(expl *VolumeExplanation, verdict guard.Verdic
 // the guards that decide whether the volume is eligible for deletion, the checks of the request,
 // and the remaining guards. It returns the number of guards in the first group.
 func (e *VolumeExplanation) addDeletionChecks() (eligibilityGuardCount int) {
-	// VolumeUnshared is the first of the remaining guards. It is among the checks of the request too,
-	// and must not be listed twice.
+	// VolumeUnshared is the first of the remaining guards.
 	isVolumeUnshared := func(check provisioning.Check) bool { return check.Type == guard.VolumeUnshared }
 	guards := guard.Checks()
 	eligibilityGuardCount = slices.IndexFunc(guards, isVolumeUnshared)
-	requestChecks := slices.DeleteFunc(provisioning.DeletionChecks(), isVolumeUnshared)
 
 	clusterChecks := e.Checks
 	e.Checks = nil
 	e.addStage(stageEligibility, guards[:eligibilityGuardCount]...)
-	e.addStage(stageRequest, requestChecks...)
+	e.addStage(stageRequest, provisioning.DeletionChecks()...)
 	e.addStage(stageRequest, guards[eligibilityGuardCount:]...)
 	e.Checks = append(e.Checks, clusterChecks...)
 	return eligibilityGuardCount
