@@ -101,7 +101,7 @@ func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
 	var errs []error
 	for _, decl := range file.Decls {
 		function, ok := decl.(*ast.FuncDecl)
-		if !ok || function.Body == nil || isDeprecated(function) {
+		if !ok || function.Body == nil {
 			continue
 		}
 		ast.Inspect(function.Body, func(node ast.Node) bool {
@@ -120,11 +120,6 @@ func eventsOf(file *ast.File, known map[string]string) ([]event, error) {
 		})
 	}
 	return events, errors.Join(errs...)
-}
-
-// isDeprecated reports whether the function is kept only for other programs. The sidecar does not record its events.
-func isDeprecated(function *ast.FuncDecl) bool {
-	return strings.Contains("\n"+function.Doc.Text(), "\nDeprecated: ")
 }
 
 // eventAt returns type, reason and message of the event that node creates. kind is nil if it creates none.

@@ -26,13 +26,6 @@ func make1(err error) event {
 	return Event{Type: corev1.EventTypeWarning, Reason: "Failed", Message: fmt.Sprintf("x %q: %v", 1, err)}
 }
 
-// Old is not called any more.
-//
-// Deprecated: Use make1.
-func Old() event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "Failed", Message: "old"}
-}
-
 func call() {
 	reason, why := reasonOne, "w"
 	if true {
