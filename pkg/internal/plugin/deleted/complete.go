@@ -10,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // This file has the shell completion of both commands.
@@ -44,7 +45,7 @@ func (s *snapshot) seemsToLackClaim(pv *corev1.PersistentVolume) bool {
 	if pv.Spec.ClaimRef == nil {
 		return false
 	}
-	return showsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)])
+	return pkgvolume.ShowsRelease(pv) || pv.Spec.ClaimRef.UID == "" || s.isDeleted(s.claims[guard.ClaimOf(pv)])
 }
 
 // namespaceWords completes --namespace.

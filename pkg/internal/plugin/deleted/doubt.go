@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // Retain prevents a deletion, but doesn't undo one that has begun. This file finds the signs of such
@@ -55,7 +56,7 @@ func (v *volume) lateRetainDoubt() string {
 	releasedAt := v.pv.Status.LastPhaseTransitionTime
 	// Both times have whole seconds. A script that sets Retain and then deletes the PVC often does
 	// both within one, so equal times don't count.
-	if write == nil || !showsRelease(v.pv) || !releasedAt.Before(write.Time) {
+	if write == nil || !pkgvolume.ShowsRelease(v.pv) || !releasedAt.Before(write.Time) {
 		return ""
 	}
 

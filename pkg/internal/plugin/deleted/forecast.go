@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -89,7 +90,7 @@ func (v *volume) nextDeletion(now time.Time) deletionForecast {
 func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 	objects := v.driver.objects
 	guarded := objects.Volume(v.pv.Name)
-	if !showsRelease(v.pv) {
+	if !pkgvolume.ShowsRelease(v.pv) {
 		// The phase lags behind, so the guards get the PV as it is about to be.
 		guarded = guard.VolumeOf(objects.Settings, v.asReleased(now), guarded.Handle, v.class, now)
 	}
@@ -192,7 +193,7 @@ func (s *snapshot) rebindFacts(v *volume) rebind.Facts {
 	}
 	for _, candidate := range s.byClaim[v.claimKey] {
 		pv := candidate.pv
-		isPhaseOutdated := candidate.state == released && !showsRelease(pv)
+		isPhaseOutdated := candidate.state == released && !pkgvolume.ShowsRelease(pv)
 		if candidate.state == terminating || isPhaseOutdated {
 			pv = candidate.asReleased(s.now)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // This file reads a snapshot from the API server.
@@ -133,7 +134,7 @@ func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
 		return false
 	}
 	claimsShowRelease := stateOf(pv, s.claims[guard.ClaimOf(pv)]) == released
-	return showsRelease(pv) != claimsShowRelease
+	return pkgvolume.ShowsRelease(pv) != claimsShowRelease
 }
 
 // readNamespaces reads the namespaces in which the volumes have their claims.

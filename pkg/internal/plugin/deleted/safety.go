@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -91,7 +92,7 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 // countdownStoppedAt returns the latest time at which a volume that is reserved or in use can have
 // left its countdown. That is when the PV got its present phase.
 func (v *volume) countdownStoppedAt(now time.Time) time.Time {
-	if changed := v.pv.Status.LastPhaseTransitionTime; changed != nil && !showsRelease(v.pv) {
+	if changed := v.pv.Status.LastPhaseTransitionTime; changed != nil && !pkgvolume.ShowsRelease(v.pv) {
 		return changed.Time
 	}
 	return now

@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -109,7 +110,7 @@ func (v *volume) applyClaimDeletion(claim *corev1.PersistentVolumeClaim) {
 		if claim.Spec.VolumeName == v.pv.Name {
 			v.deletedClaim = claim
 		}
-	case showsRelease(v.pv):
+	case pkgvolume.ShowsRelease(v.pv):
 		// The claim disappeared after it was read, so the deletion of the volume may have begun.
 		v.state = released
 	default:
@@ -121,11 +122,6 @@ func (v *volume) applyClaimDeletion(claim *corev1.PersistentVolumeClaim) {
 // hasOtherVolume reports whether the claim names a volume other than the PV.
 func hasOtherVolume(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume) bool {
 	return claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
-}
-
-// showsRelease reports whether the PV's phase shows that its claim is gone.
-func showsRelease(pv *corev1.PersistentVolume) bool {
-	return pv.Status.Phase == corev1.VolumeReleased || pv.Status.Phase == corev1.VolumeFailed
 }
 
 // lacksClaim reports whether the volume is released, reserved or terminating.
@@ -143,7 +139,7 @@ func (v *volume) releasedAt(now time.Time) time.Time {
 	if v.state != released && v.state != terminating {
 		return time.Time{}
 	}
-	if !showsRelease(v.pv) {
+	if !pkgvolume.ShowsRelease(v.pv) {
 		// The release can come at any moment.
 		return now
 	}
@@ -182,7 +178,7 @@ func (v *volume) deletionSent() bool {
 	if v.hasDoubtedRelease() { // The PV may have been recreated, which gives it a later time of release.
 		return true
 	}
-	if showsRelease(v.pv) {
+	if pkgvolume.ShowsRelease(v.pv) {
 		return waits.SentSinceRelease(v.pv)
 	}
 	// A reservation has erased the time of the release, so only a receipt can show that the stamp is older.
