@@ -161,7 +161,7 @@ linters:
             - "**/pkg/controllers/*/{checks,plan}.go"
             - "**/pkg/controllers/capacity/state.go"
             - "**/pkg/internal/{deletions,plugin/waits}/*.go"
-            - "**/pkg/internal/plugin/deleted/{companions,hazards,obstacles,plan,refusals,rescue,risk,situation,stages,step,successor,turns}.go"
+            - "**/pkg/internal/plugin/deleted/{companions,hazards,obstacles,outlook,plan,refusals,rescue,risk,situation,stages,step,successor,turns}.go"
             - "**/pkg/nodedeployment/{contention,order,topology}.go"
             - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
             - "!$test"

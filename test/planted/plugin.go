@@ -123,7 +123,7 @@ var pluginFaults = []coreFault{
 	{"EndedDoubtStays", apiError, undelete + "/plan.go", "s.needsNewReceipt(p)", unmet},
 	{"BriefErrorIsDoubt", apiError, undelete + "/undeleter.go", "err == nil || isPermanent(err)", "$ON || $ANCHOR"},
 	{"DelayNeverConfirmed", apiError, doubting, "!v.receipt().Released.IsZero()", unmet},
-	{"DeletionAdvisedWithoutRetain", only(undelete, "TestEndOfADoubtIsAdvisedOnlyWithRetain"), undelete + "/advice.go", "!isKept", unmet},
+	{"DeletionAdvisedWithoutRetain", only(undelete, "TestEndOfADoubtIsAdvisedOnlyWithRetain"), undelete + "/outlook.go", "!isKept", unmet},
 	{"AdviceInEachResult", only(undelete, "TestJSONGrowsWithTheNumberOfPVCs"), undelete + "/ownsteps.go", "isOneSmallGroup ||", "$ON || $ANCHOR"},
 
 	// It overlooks a wrong argument.

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
@@ -31,20 +30,6 @@ type adviser struct {
 
 // repeatForReal is the advice after a dry run.
 const repeatForReal = "To make these changes, run the command without --dry-run."
-
-// plansToFinish returns the plans for which the advice should say how to get the volume back into use.
-func (a adviser) plansToFinish(s *snapshot) []plan {
-	var plans []plan
-	for _, res := range a.results {
-		p := res.plan
-		// --all also finds claims that were recreated on purpose.
-		mayBeHealthy := a.request.all && p.situation == claimRecreated && !s.isDeleted(p.existingClaim)
-		if p.volume != nil && !mayBeHealthy && !s.isEphemeralInUse(p) {
-			plans = append(plans, p)
-		}
-	}
-	return plans
-}
 
 // advise returns the paragraphs that follow the results of plain undelete.
 func (a adviser) advise() []string {
@@ -84,22 +69,17 @@ func (a adviser) nextSteps() []string {
 		return append(advice, a.resolutions(refusals)...)
 	}
 
-	restarting := filter(r.plans, r.needsRestart)
-	hasRunningPods := func(p plan) bool { return !r.isDraining(p.target.Name) }
-	switch {
-	case a.hasUnresolved:
-		// A recreated claim can wait, and should switch together with the unresolved claims.
-		return a.offerRestart(without(restarting, func(p plan) bool { return p.situation == claimRecreated }))
-	case a.request.reserveNow && slices.ContainsFunc(a.plansIn(claimTerminating), hasRunningPods):
-		// The manual steps cover all claims, because a restart of only the others could be refused.
-		return []string{"To finish manually, " + a.manualSteps(r.plans), undo.RestoreWarning}
-	case len(restarting) > 0:
+	switch way, restarting := a.wayBack(); way {
+	case byRestart:
 		return a.offerRestart(restarting)
-	case len(a.plansIn(claimScaledDown)) > 0:
+	case byManualSteps:
+		return []string{"To finish manually, " + a.manualSteps(r.plans), undo.RestoreWarning}
+	case byLastSteps:
+		return a.afterSuccess()
+	case byScalingUp:
 		// unfinishedWork has the advice for such a claim.
-		return nil
 	}
-	return a.afterSuccess()
+	return nil
 }
 
 // offerRestart returns the one command that finishes the rescue of the plans, and what to expect
@@ -156,21 +136,20 @@ func (a adviser) unfinishedWork() []string {
 			doubtful = append(doubtful, res.Claim)
 		}
 
-		switch p := res.plan; {
-		case errors.Is(res.err, errNotAvailable):
+		switch p := res.plan; a.looseEndOf(res) {
+		case noLooseEnd:
+		case volumeNotAvailable:
 			advice = append(advice,
 				"Don't redeploy yet. Check kube-controller-manager, and run this command again until it succeeds.")
-		case res.isUnresolved():
-			// unresolvedWarning names these results.
-		case p.situation == claimScaledDown:
+		case replicaScaledDown:
 			advice = append(advice, "To keep a PVC whose pod is still running, scale the StatefulSet up again. "+
 				"If a pod has begun to stop, first wait until its PVC is gone and run this command again, "+
 				"or that replica comes back empty.")
-		case p.situation == claimRecreated && !a.rescue.isNamed(p.target.Name):
+		case newVolumeKept:
 			leftRecreated = append(leftRecreated, p.target.Name)
-		case res.Doubt != "":
+		case dataDoubted:
 			advice = append(advice, a.endOfDoubt(p))
-		case a.rescue.isEphemeralInUse(p):
+		case claimIsEphemeral:
 			ephemeral = append(ephemeral, p.target.Name)
 		}
 	}
@@ -186,14 +165,10 @@ func (a adviser) unfinishedWork() []string {
 }
 
 // endOfDoubt says how a doubted volume that has a claim of its own gets its old name back. It returns
-// "" unless Retain keeps the volume when that claim is deleted.
+// "" if it can't.
 func (a adviser) endOfDoubt(p plan) string {
-	if !p.bindsClaim() && !p.createsClaim() {
-		return ""
-	}
-	oldName := p.newReceipt(nil).From
-	isKept := guard.Retains(p.pv) && p.pv.DeletionTimestamp == nil && !p.ignoresRetain()
-	if oldName == p.target.Name || !isKept || p.nodeLoss != "" {
+	oldName := p.regainableName()
+	if oldName == "" {
 		return ""
 	}
 	return fmt.Sprintf("If you find your files in PVC %[1]s, you can give the volume its old name back. "+
@@ -242,27 +217,32 @@ func (a adviser) afterSuccess() []string {
 
 // lastStep says what is left to do for a plan that has succeeded. It returns "" if nothing is.
 func (a adviser) lastStep(p plan) string {
-	pods := a.rescue.workloads.podsHolding(p.target.Name)
-	switch {
-	case p.request.restart && p.situation == claimBound:
+	switch a.remainderOf(p) {
+	case awaitPods:
 		return formatNames("Not Ready yet: pod[|s] %s.", podNames(a.rescue.startingPods()))
-	case p.request.isRepairOf(p.volume):
+	case nothingAfterRepair:
 		return "PersistentVolume " + p.pv.Name + " is repaired."
-	case p.nodeLoss != "":
+	case awaitNode:
 		return "The PVC can be used only if the node returns with its disk. Deleting the PVC releases its volume again."
-	case p.bindsClaim(), p.createsClaim():
+	case useClaim:
 		return "Use the PVC in a pod. Kubernetes may take a few seconds to show it as Bound. " +
 			"Deleting the PVC releases its volume again."
-	case p.situation == claimTerminating:
+	case awaitClaimDeletion:
 		return "Once the deleted PVC is gone, redeploy, unless a controller recreates it."
-	case p.situation == claimGone && a.rescue.workloads.isFromTemplate(p.target.Name, pods):
+	case stopPodsOfStatefulSet:
+		pods := a.rescue.workloads.podsHolding(p.target.Name)
 		return formatNames("Stop pod[|s] %s in the application's own way, "+
 			"because a StatefulSet recreates a PVC only for a new pod.", podNames(pods))
-	case p.situation == claimGone:
+	case redeploy:
 		return "Redeploy the application. The new PVC must not request more than the volume offers."
+	case awaitBinding:
+		return a.bindingAdvice(p)
 	}
+	return ""
+}
 
-	// A claim of the name exists, and has no volume yet.
+// bindingAdvice says whether a claim that has no volume yet can get the old one.
+func (a adviser) bindingAdvice(p plan) string {
 	if misfit := rebind.Misfit(p.existingClaim, p.pv); misfit != "" {
 		return fmt.Sprintf("The old volume does not fit PVC %s, because %s. %s", p.target.Name, misfit, a.ownClaimAdvice(p))
 	}
@@ -304,15 +284,6 @@ func (a adviser) restartPreview() []string {
 		deletions = formatNames("It would delete %s.", objects)
 	}
 	return appendNew(nil, deletions, detachNote(r.plans, pods), repeatForReal)
-}
-
-func (a adviser) hasFailedWith(cause error) bool {
-	return slices.ContainsFunc(a.results, func(res *result) bool { return errors.Is(res.err, cause) })
-}
-
-// plansIn returns the plans that are in the situation.
-func (a adviser) plansIn(s situation) []plan {
-	return filter(a.rescue.plans, func(p plan) bool { return p.situation == s })
 }
 
 // commands returns the builder of undelete commands for the namespace. They repeat --trust-namespace

@@ -42,8 +42,8 @@
 //  5. choose.go finds the volume that is meant.
 //  6. situation.go classifies the volume and its claim, and plan.go decides or refuses.
 //  7. reserve.go reserves the volume, with a patch from patch.go and the receipt of receipt.go.
-//  8. results.go records the outcome, advice.go says what to do next, and report.go prints both.
-//     ownsteps.go divides that advice among the results in the JSON.
+//  8. results.go records the outcome, outlook.go decides what is left to do, advice.go says that, and
+//     report.go prints it all. ownsteps.go divides that advice among the results in the JSON.
 //
 // # The loop of --restart
 //
