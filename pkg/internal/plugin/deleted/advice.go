@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // adviser puts into words what the user has to do next in one namespace. The commands that it
@@ -271,7 +272,7 @@ func (a adviser) afterRestart(end restartResult) []string {
 func (a adviser) restartPreview() []string {
 	r := a.rescue
 	var objects []string
-	for _, p := range filter(r.plans, plan.replacesClaim) {
+	for _, p := range lists.Filter(r.plans, plan.replacesClaim) {
 		objects = appendNew(objects, "pvc/"+p.target.Name)
 	}
 	pods := r.podsToStop(r.plans)

@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // request is an argument of undelete, together with the flags. It asks for one volume, either by
@@ -53,7 +54,7 @@ func (s *snapshot) choose(r request) (*volume, error) {
 
 	related := s.relatedVolumes(r)
 	eligible := without(related, func(v *volume) bool { return s.isMigrationLeftover(v, r) })
-	candidates := filter(eligible, (*volume).lacksClaim)
+	candidates := lists.Filter(eligible, (*volume).lacksClaim)
 	if earlier := s.chosenEarlier(r, candidates); earlier != nil {
 		return earlier, nil
 	}

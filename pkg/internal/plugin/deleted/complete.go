@@ -10,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -32,7 +33,7 @@ func completion(
 		_ = s.readClaims(ctx, c)
 
 		var words []string
-		for _, pv := range filter(pvs, s.seemsToLackClaim) {
+		for _, pv := range lists.Filter(pvs, s.seemsToLackClaim) {
 			words = append(words, wordsOf(pv)...)
 		}
 		return words, err

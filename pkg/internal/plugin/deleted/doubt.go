@@ -98,11 +98,9 @@ func (d *driver) originalServesSince(from time.Time) time.Time {
 	// after an accident.
 	lease := ptr.Deref(d.leaderLease, coordinationv1.Lease{})
 	holder := ptr.Deref(lease.Spec.HolderIdentity, "")
-	if holder != "" && !election.IsOwnProgram(holder) && lease.Spec.AcquireTime != nil {
-		duration := time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second
-		if locate.Renewed(&lease).Add(duration).After(from) {
-			return lease.Spec.AcquireTime.Time
-		}
+	isHeldByOriginal := holder != "" && !election.IsOwnProgram(holder) && lease.Spec.AcquireTime != nil
+	if isHeldByOriginal && locate.Expiry(&lease).After(from) {
+		return lease.Spec.AcquireTime.Time
 	}
 
 	if !d.runsExternalProvisioner || len(d.pods) == 0 {

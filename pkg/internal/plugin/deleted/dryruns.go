@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // Before --restart deletes anything, it sends its writes as server-side dry runs, so that a denied
@@ -21,7 +22,7 @@ import (
 // dryRunAll sends the dry runs of each plan that has deletions ahead. With an error, it returns the
 // plan that has failed.
 func (u *undeleter) dryRunAll(ctx context.Context, r *rescue) (failed plan, err error) {
-	for _, p := range filter(r.plans, r.hasDeletionsAhead) {
+	for _, p := range lists.Filter(r.plans, r.hasDeletionsAhead) {
 		if err := u.dryRunPlan(ctx, r, p); err != nil {
 			return p, err
 		}

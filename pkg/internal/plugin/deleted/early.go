@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // A pod can stop at any moment, and reading the whole cluster can take a minute over a slow link.
@@ -90,7 +91,7 @@ func needEarlyRetain(volumes []*volume) []*volume {
 		return nil
 	}
 	// The deletion of a released volume may have begun, and Retain would hide that.
-	return filter(volumes, func(v *volume) bool {
+	return lists.Filter(volumes, func(v *volume) bool {
 		return v.state == terminating && !guard.Retains(v.pv) && !v.mustStayUnchanged()
 	})
 }

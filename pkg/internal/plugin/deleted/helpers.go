@@ -15,11 +15,6 @@ import (
 
 // This file has the helpers for slices and for text that the whole package uses.
 
-// filter returns the items that match, in a new slice.
-func filter[T any](items []T, matches func(T) bool) []T {
-	return without(items, func(item T) bool { return !matches(item) })
-}
-
 // without returns the items that don't match, in a new slice.
 func without[T any](items []T, matches func(T) bool) []T {
 	return slices.DeleteFunc(slices.Clone(items), matches)

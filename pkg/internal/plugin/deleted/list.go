@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 const listHelp = `List the volumes of deleted PVCs, with the most urgent first. A PVC counts as
@@ -104,8 +105,8 @@ func (s *snapshot) list(driverName string) listReport {
 	volumes := s.findVolumes((*volume).lacksClaim)
 	unclaimed := s.unclaimedVolumes()
 	if driverName != "" {
-		volumes = filter(volumes, func(v *volume) bool { return v.driver == s.drivers[driverName] })
-		unclaimed = filter(unclaimed, func(v unclaimedVolume) bool { return v.Driver == driverName })
+		volumes = lists.Filter(volumes, func(v *volume) bool { return v.driver == s.drivers[driverName] })
+		unclaimed = without(unclaimed, func(v unclaimedVolume) bool { return v.Driver != driverName })
 	}
 
 	notes := s.listNotes(volumes, driverName)

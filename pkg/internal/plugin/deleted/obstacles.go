@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -146,7 +147,7 @@ func (r *rescue) earlierReplicaCause(p plan) string {
 	}
 
 	var down []*corev1.Pod
-	for _, replica := range filter(r.affectedPods(p), isReady) {
+	for _, replica := range lists.Filter(r.affectedPods(p), isReady) {
 		for _, earlier := range r.workloads.earlierReplicas(replica) {
 			isBeingRescued := slices.ContainsFunc(claimsOf(earlier), r.isNamed)
 			if !isReady(earlier) && !isBeingRescued {
@@ -207,7 +208,7 @@ func (r *rescue) stuckPodCause(p plan) string {
 		// Pods are stopping because the restart has deleted them.
 		return ""
 	}
-	scheduled := filter(r.affectedPods(p), isScheduled)
+	scheduled := lists.Filter(r.affectedPods(p), isScheduled)
 	if !slices.ContainsFunc(scheduled, isReady) {
 		return ""
 	}
@@ -215,7 +216,7 @@ func (r *rescue) stuckPodCause(p plan) string {
 	// A pod that isn't Ready counts only if the claim is Terminating. The pod of a recreated claim
 	// is often not Ready just because its volume is empty.
 	isClaimTerminating := p.existingClaim.DeletionTimestamp != nil
-	stuck := filter(scheduled, func(pod *corev1.Pod) bool {
+	stuck := lists.Filter(scheduled, func(pod *corev1.Pod) bool {
 		mayBeOnDeadNode := isClaimTerminating && !isReady(pod) && !workload.HasEnded(pod)
 		return isStopping(pod) || mayBeOnDeadNode
 	})

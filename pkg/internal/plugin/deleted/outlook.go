@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file decides what is left for the user to do. advice.go puts that into words.
@@ -41,7 +42,7 @@ const (
 // which there may be none.
 func (a adviser) wayBack() (way, []plan) {
 	r := a.rescue
-	restarting := filter(r.plans, r.needsRestart)
+	restarting := lists.Filter(r.plans, r.needsRestart)
 	hasRunningPods := func(p plan) bool { return !r.isDraining(p.target.Name) }
 	switch {
 	case a.hasUnresolved:
@@ -146,5 +147,5 @@ func (a adviser) hasFailedWith(cause error) bool {
 
 // plansIn returns the plans that are in the situation.
 func (a adviser) plansIn(s situation) []plan {
-	return filter(a.rescue.plans, func(p plan) bool { return p.situation == s })
+	return lists.Filter(a.rescue.plans, func(p plan) bool { return p.situation == s })
 }

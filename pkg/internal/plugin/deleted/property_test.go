@@ -13,6 +13,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // accident is a random namespace, and a command for some of its claims.
@@ -189,7 +190,7 @@ func (a *accident) checkTurn(p *corev1.Pod) {
 	if !ofSet(p) || len(claimsIn(p)) > 1 || a.pv("new-data-"+p.Name) != nil {
 		return
 	}
-	if ready := filter(filter(stored[*corev1.Pod](a.simulation), ofSet), serves); len(ready) < len(filter(a.world.pods, ofSet)) {
+	if ready := lists.Filter(lists.Filter(stored[*corev1.Pod](a.simulation), ofSet), serves); len(ready) < len(lists.Filter(a.world.pods, ofSet)) {
 		a.t.Fatalf("pod %s stops while only %v are Ready", p.Name, podNames(ready))
 	}
 }

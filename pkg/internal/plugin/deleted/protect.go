@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file has the first writes after the snapshot is read, which keep the data from being erased
@@ -76,7 +77,7 @@ func (s *snapshot) collectTerminatingPVs(r request, into map[string]terminatingP
 // volumesNeedingRetain returns the volumes of the requested name that must get Retain before their
 // pods stop, or before their PV is recreated. It leaves out those that the write would harm.
 func (s *snapshot) volumesNeedingRetain(r request) []*volume {
-	return filter(s.relatedVolumes(r), func(v *volume) bool {
+	return lists.Filter(s.relatedVolumes(r), func(v *volume) bool {
 		isAtRisk := s.isEndangered(v) || r.recreates(v)
 		return isAtRisk && !guard.Retains(v.pv) && !s.isReverted(v) && !v.mustStayUnchanged()
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -75,7 +76,7 @@ func (r request) recreates(v *volume) bool {
 // finishRepairs waits until the claim of each repair is Bound, and corrects the result if it isn't.
 func (u *undeleter) finishRepairs(ctx context.Context, results []*result) {
 	isRepair := func(res *result) bool { return res.plan.request.isRepairOf(res.plan.volume) }
-	for _, res := range filter(results, isRepair) {
+	for _, res := range lists.Filter(results, isRepair) {
 		r := res.plan.request
 		err := u.awaitBinding(ctx, res.plan)
 		switch {

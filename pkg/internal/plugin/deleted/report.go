@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // undeleteReport is the output of undelete. Its JSON names are API, and docs/reference/undelete.md
@@ -63,7 +64,7 @@ func (r *undeleteReport) addAdvice(a adviser, advice []string) {
 
 	// The result of a claim without a volume already says if its PV is missing.
 	var withoutVolume []string
-	for _, res := range filter(a.results, (*result).lacksVolume) {
+	for _, res := range lists.Filter(a.results, (*result).lacksVolume) {
 		withoutVolume = append(withoutVolume, res.Claim)
 	}
 	notes := a.overlookedClaimNotes()
@@ -169,7 +170,7 @@ func (r undeleteReport) writeDetails(page *query.Page, res *result) {
 // onlyClaimWithoutVolume returns the name of the claim that has failed for lack of a volume. It
 // returns "" unless there is exactly one.
 func (r undeleteReport) onlyClaimWithoutVolume() string {
-	lacking := filter(r.Results, func(res *result) bool { return res.lacksVolume() && !res.Success })
+	lacking := lists.Filter(r.Results, func(res *result) bool { return res.lacksVolume() && !res.Success })
 	if len(lacking) != 1 {
 		return ""
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // rescue is a view of all claims that the user has named in one namespace. They are judged together,
@@ -73,7 +74,7 @@ func (r *rescue) hasDeletionsAhead(p plan) bool {
 // podsToStop returns the pods that the restart of the plans has yet to delete, each of them once.
 func (r *rescue) podsToStop(plans []plan) []*corev1.Pod {
 	var holding []*corev1.Pod
-	for _, p := range filter(plans, plan.hasOldClaim) {
+	for _, p := range lists.Filter(plans, plan.hasOldClaim) {
 		holding = append(holding, r.workloads.podsHolding(p.target.Name)...)
 	}
 	slices.SortFunc(holding, func(a, b *corev1.Pod) int { return cmp.Compare(a.Name, b.Name) })
@@ -85,7 +86,7 @@ func (r *rescue) affectedPods(p plan) []*corev1.Pod {
 	pods := r.workloads.podsUsing(p.target.Name)
 	if p.existingClaim != nil && p.existingClaim.DeletionTimestamp != nil {
 		// No pod can be scheduled with a Terminating claim, so pods that still wait for a node stay.
-		return filter(pods, isScheduled)
+		return lists.Filter(pods, isScheduled)
 	}
 	return pods
 }
@@ -102,7 +103,7 @@ func (r *rescue) pinnedPods(p plan) []*corev1.Pod {
 		// A StatefulSet creates no pod until the deleted claim is gone.
 		return nil
 	}
-	return filter(r.unfinishedPods(p), func(pod *corev1.Pod) bool {
+	return lists.Filter(r.unfinishedPods(p), func(pod *corev1.Pod) bool {
 		return hasReplacingController(pod) && waits.BypassesScheduler(pod)
 	})
 }
@@ -116,13 +117,13 @@ func (r *rescue) startingPods() []*corev1.Pod {
 			pods = append(pods, r.workloads.expectedByClaim[p.target.Name]...)
 		}
 	}
-	return filter(pods, func(pod *corev1.Pod) bool { return !isReady(pod) && !workload.HasEnded(pod) })
+	return lists.Filter(pods, func(pod *corev1.Pod) bool { return !isReady(pod) && !workload.HasEnded(pod) })
 }
 
 // missingClaims returns the names of the pods' claims that are gone or Terminating, and that no
 // StatefulSet is going to create.
 func (r *rescue) missingClaims(namespace string, pods []*corev1.Pod) []string {
-	return filter(claimsOf(pods...), func(name string) bool {
+	return lists.Filter(claimsOf(pods...), func(name string) bool {
 		claim := r.claims[types.NamespacedName{Namespace: namespace, Name: name}]
 		isUnusable := claim == nil || claim.DeletionTimestamp != nil
 		return isUnusable && !r.workloads.isOfExpectedReplica(name)

@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file reserves a volume for the next claim of a name, and checks that the reservation holds.
@@ -156,7 +157,7 @@ var errNotAvailable = errors.New("kube-controller-manager has not been seen to m
 // awaitBinder waits until kube-controller-manager has seen the reservations, because only then is
 // it safe to redeploy. A result whose reservation isn't seen in time becomes a failure.
 func (u *undeleter) awaitBinder(ctx context.Context, requests []request, results []*result) {
-	waiting := filter(results, func(res *result) bool {
+	waiting := lists.Filter(results, func(res *result) bool {
 		isReserved := res.err == nil && res.Outcome == outcomeReserved
 		// If a restart has to follow, that restart does the waiting.
 		return isReserved && !u.newRescue(res.Namespace, nil).needsRestart(res.plan)

@@ -10,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file puts a refused restart into words, and tells the user how to resolve the refusal.
@@ -129,7 +130,7 @@ func (a adviser) manualResolution(refusals []refusal) string {
 // manualSteps says how to replace the claims of the plans without --restart. It gives no command
 // that deletes, because such a command could be pasted too late.
 func (a adviser) manualSteps(plans []plan) string {
-	plans = filter(plans, plan.replacesClaim)
+	plans = lists.Filter(plans, plan.replacesClaim)
 	var claims, claimsToDelete []string
 	var pinned []*corev1.Pod
 	needsReservation := false

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // A mutating webhook or policy can turn Retain back into Delete while the write still succeeds.
@@ -40,7 +41,7 @@ func revertedWarning(v *volume) string {
 
 // reportReverted makes the result a failure if a volume of the requested name has lost Retain.
 func (s *snapshot) reportReverted(res *result, r request) {
-	for _, v := range filter(s.relatedVolumes(r), s.isReverted) {
+	for _, v := range lists.Filter(s.relatedVolumes(r), s.isReverted) {
 		isChosen := v.pv.Name == res.Volume
 		isReservedOrBound := res.Outcome == outcomeReserved || res.Outcome == outcomeBound
 		isKeptByThisRun := isChosen && isReservedOrBound

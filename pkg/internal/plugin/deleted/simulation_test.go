@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -333,7 +334,7 @@ func (s *simulation) replacePod(original *corev1.Pod, pods []*corev1.Pod) func()
 		return controllerKind(p) == kind && (len(p.Name) < len(original.Name) || (len(p.Name) == len(original.Name) && p.Name < original.Name))
 	}
 	switch own := s.claim("data-" + original.Name); {
-	case len(filter(filter(pods, isBefore), serves)) < len(filter(s.world.pods, isBefore)):
+	case len(lists.Filter(lists.Filter(pods, isBefore), serves)) < len(lists.Filter(s.world.pods, isBefore)):
 	case own == nil:
 		return func() {
 			claim := s.world.sets[0].Spec.VolumeClaimTemplates[0].DeepCopy()

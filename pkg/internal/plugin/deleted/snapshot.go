@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // snapshot is the state of the cluster as the commands have read it. All decisions are made from a
@@ -108,7 +109,7 @@ func (s *snapshot) indexClaims() {
 	s.byClaim = map[types.NamespacedName][]*volume{}
 	s.byFormerName = map[types.NamespacedName][]*volume{}
 	s.byPVName = map[string]*volume{}
-	for _, pv := range filter(s.pvs, s.covers) {
+	for _, pv := range lists.Filter(s.pvs, s.covers) {
 		v := s.newVolume(pv, s.claims[guard.ClaimOf(pv)], s.drivers[locate.VolumeDriver(pv)])
 		s.byClaim[v.claimKey] = append(s.byClaim[v.claimKey], v)
 		s.byPVName[pv.Name] = v
@@ -136,7 +137,7 @@ func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
 
 // findVolumes returns the volumes that match, sorted by name.
 func (s *snapshot) findVolumes(matches func(*volume) bool) []*volume {
-	return sortedByName(filter(slices.Collect(maps.Values(s.byPVName)), matches))
+	return sortedByName(lists.Filter(slices.Collect(maps.Values(s.byPVName)), matches))
 }
 
 func sortedByName(volumes []*volume) []*volume {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -87,7 +88,7 @@ func (r *rescue) awaitClaim(p plan) step {
 	name := p.target.Name
 	switch {
 	case p.replacesClaim():
-		pods := podNames(filter(r.workloads.podsUsing(name), isScheduled))
+		pods := podNames(lists.Filter(r.workloads.podsUsing(name), isScheduled))
 		if len(pods) > 0 {
 			return step{action: await, awaited: formatNames("pod[|s] %s to stop", pods)}
 		}

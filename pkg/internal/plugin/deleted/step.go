@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file decides the next step of --restart, without any I/O. stages.go has the single stages,
@@ -129,7 +131,7 @@ func (r *rescue) next(input restartInput) step {
 	}
 
 	// A claim whose pods are already down gets its remaining steps, even after a refusal.
-	down := filter(r.plans, func(p plan) bool {
+	down := lists.Filter(r.plans, func(p plan) bool {
 		return p.restartErr == nil && p.ongoingRestart() != nil && !r.hasDeletionsAhead(p)
 	})
 	if refusals := r.refusals(); len(refusals) > 0 {
@@ -201,13 +203,13 @@ func (r *rescue) plansBehind(s step) []plan {
 		// These writes fail by themselves if the PV has changed.
 		return nil
 	case deleteClaim, createClaim, restoreManagers:
-		return filter(r.plans, isOwnPlan)
+		return lists.Filter(r.plans, isOwnPlan)
 	case deletePods:
 		claims := claimsOf(s.pods...)
-		return filter(r.plans, func(p plan) bool { return slices.Contains(claims, p.target.Name) })
+		return lists.Filter(r.plans, func(p plan) bool { return slices.Contains(claims, p.target.Name) })
 	case await:
 		// Any claim that waits for kube-controller-manager may be the first that can go on.
-		return filter(r.plans, func(p plan) bool { return isOwnPlan(p) || p.awaitsBinder() })
+		return lists.Filter(r.plans, func(p plan) bool { return isOwnPlan(p) || p.awaitsBinder() })
 	case stop, sendDryRuns:
 		// These steps are about all plans.
 	}

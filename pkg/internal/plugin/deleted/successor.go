@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -49,7 +50,7 @@ func checkRemovable(pv *corev1.PersistentVolume) error {
 // successorOf returns the PV that takes the place of a Terminating PV. It has no owner references,
 // because the garbage collector would delete it again.
 func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
-	finalizers := filter(old.Finalizers, func(name string) bool {
+	finalizers := lists.Filter(old.Finalizers, func(name string) bool {
 		return name == undo.FinalizerPVInUse || undo.IsAttacherFinalizer(name)
 	})
 	pv := &corev1.PersistentVolume{

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // --restart divides the claims into groups that must restart together. Groups that still serve the
@@ -12,7 +14,7 @@ import (
 
 // takeTurns returns the next step of the group whose turn it is, or the zero step if all are done.
 func (r *rescue) takeTurns() step {
-	groups := r.groups(filter(r.plans, func(p plan) bool { return p.situation != claimBound }))
+	groups := r.groups(lists.Filter(r.plans, func(p plan) bool { return p.situation != claimBound }))
 
 	// Groups that aren't serving go first. They don't wait for each other, because a StatefulSet
 	// may recreate one claim only after another.
@@ -31,8 +33,8 @@ func (r *rescue) takeTurns() step {
 
 	// Among the serving groups, those that have begun are tried first, because some of their pods
 	// may be down already.
-	serving := filter(groups, r.isServing)
-	for _, group := range slices.Concat(filter(serving, hasBegun), serving) {
+	serving := lists.Filter(groups, r.isServing)
+	for _, group := range slices.Concat(lists.Filter(serving, hasBegun), serving) {
 		blockers := r.blockers(group)
 		if len(blockers) == 0 {
 			return r.advance(group)
@@ -99,7 +101,7 @@ func (r *rescue) groups(plans []plan) [][]plan {
 func (r *rescue) blockers(group []plan) []*corev1.Pod {
 	// A Job or a debug pod serves nobody, and a pod that lacks another claim stays Pending until
 	// the user redeploys.
-	pods := filter(r.startingPods(), func(pod *corev1.Pod) bool {
+	pods := lists.Filter(r.startingPods(), func(pod *corev1.Pod) bool {
 		return hasReplacingController(pod) && len(r.missingClaims(r.namespace, []*corev1.Pod{pod})) == 0
 	})
 	for _, pod := range r.podsToStop(group) {
@@ -117,7 +119,7 @@ func (r *rescue) blockers(group []plan) []*corev1.Pod {
 
 // unreadyReplicas returns the replicas of the same StatefulSet that aren't Ready or don't exist yet.
 func (r *rescue) unreadyReplicas(replica *corev1.Pod) []*corev1.Pod {
-	return filter(r.workloads.expectedPods, func(pod *corev1.Pod) bool {
+	return lists.Filter(r.workloads.expectedPods, func(pod *corev1.Pod) bool {
 		return haveSameController(pod, replica) && !isReady(pod)
 	})
 }

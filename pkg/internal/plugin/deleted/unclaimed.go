@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -51,7 +52,7 @@ func wasProvisioned(pv *corev1.PersistentVolume) bool {
 // sorted by name. It includes Terminating PVs, because Retain can still save them.
 func (s *snapshot) unclaimedVolumes() []unclaimedVolume {
 	var found []unclaimedVolume
-	for _, pv := range filter(s.pvs, hasLostClaimRef) {
+	for _, pv := range lists.Filter(s.pvs, hasLostClaimRef) {
 		// Some drivers record the claim's namespace in the volume's attributes.
 		var namespace string
 		if pv.Spec.CSI != nil {

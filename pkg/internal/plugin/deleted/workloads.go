@@ -15,6 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // workloads are the pods and StatefulSets of one namespace. They show who uses a claim, and who
@@ -72,7 +73,7 @@ func (w workloads) podsUsing(claim string) []*corev1.Pod {
 // podsHolding returns the pods that keep a deleted claim from disappearing until somebody deletes
 // them. That includes finished pods.
 func (w workloads) podsHolding(claim string) []*corev1.Pod {
-	return filter(w.podsUsing(claim), func(pod *corev1.Pod) bool { return isScheduled(pod) && !isStopping(pod) })
+	return lists.Filter(w.podsUsing(claim), func(pod *corev1.Pod) bool { return isScheduled(pod) && !isStopping(pod) })
 }
 
 // missingReplicas returns a placeholder for each replica that a StatefulSet has yet to create.
@@ -177,7 +178,7 @@ func (w workloads) earlierReplicas(replica *corev1.Pod) []*corev1.Pod {
 	if !isOrdered {
 		return nil
 	}
-	return filter(w.expectedPods, func(pod *corev1.Pod) bool {
+	return lists.Filter(w.expectedPods, func(pod *corev1.Pod) bool {
 		return haveSameController(pod, replica) && ordinalOf(pod) < ordinalOf(replica)
 	})
 }

@@ -5,6 +5,8 @@ import (
 
 	coordinationv1 "k8s.io/api/coordination/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file decides which driver each sidecar serves. Only the driver's socket would tell for
@@ -166,7 +168,7 @@ func (d *Deployed) needsGuess() bool {
 // a stranger may have taken the driver in Assign. None of them is denied.
 func (inv *Inventory) contendersFor(driver string) []*Deployed {
 	leases := inv.leaderLeases(driver)
-	return filter(inv.Sidecars, func(sidecar *Deployed) bool {
+	return lists.Filter(inv.Sidecars, func(sidecar *Deployed) bool {
 		// The Lease of a stopped sidecar has expired, so Assign passes it over in favor of a live one.
 		isBeside := func(lease *coordinationv1.Lease) bool { return lease.Namespace == sidecar.LeaseNamespace() }
 		mayHaveLed := sidecar.needsGuess() && slices.ContainsFunc(leases, isBeside)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -101,8 +102,8 @@ type screening struct {
 // that may serve a driver without any other sidecar, because the missing permission is then the fault
 // that the user is looking for.
 func (inv *Inventory) setImpostorsAside() {
-	denied := filter(inv.Sidecars, (*Deployed).isDenied)
-	believed := filter(inv.Sidecars, func(sidecar *Deployed) bool { return !sidecar.isDenied() })
+	denied := lists.Filter(inv.Sidecars, (*Deployed).isDenied)
+	believed := lists.Filter(inv.Sidecars, func(sidecar *Deployed) bool { return !sidecar.isDenied() })
 	drivers := inv.knownDrivers()
 	mayHaveUnseenDriver := len(drivers) == 0 || !inv.sawAllDrivers()
 	if len(denied) == 0 || mayHaveUnseenDriver {
@@ -120,7 +121,7 @@ func (inv *Inventory) setImpostorsAside() {
 		}
 	}
 	inv.Sidecars = slices.DeleteFunc(inv.Sidecars, sets.New(inv.Impostors...).Has)
-	inv.screening.ignoredLeases = filter(inv.Leases, inv.Ignores)
+	inv.screening.ignoredLeases = lists.Filter(inv.Leases, inv.Ignores)
 	inv.Leases = slices.DeleteFunc(inv.Leases, inv.Ignores)
 }
 
@@ -174,8 +175,8 @@ func (inv *Inventory) servedDrivers(denied, believed []*Deployed) sets.Set[strin
 	// The drivers are assigned as if the denied sidecars didn't exist, so that those displace nobody.
 	// A workload that is scaled to zero serves no driver, and its successor may be a denied one.
 	trial := *inv
-	trial.Sidecars = filter(believed, func(sidecar *Deployed) bool { return !sidecar.isScaledToZero() })
-	trial.Leases = filter(inv.Leases, func(lease *coordinationv1.Lease) bool {
+	trial.Sidecars = lists.Filter(believed, func(sidecar *Deployed) bool { return !sidecar.isScaledToZero() })
+	trial.Leases = lists.Filter(inv.Leases, func(lease *coordinationv1.Lease) bool {
 		return !inv.screening.suspectNamespaces.Has(lease.Namespace)
 	})
 
@@ -206,7 +207,7 @@ func (inv *Inventory) isServedDespite(driver string, denied []*Deployed) bool {
 	}
 
 	// Several sidecars may have the same candidates. If they are enough, each driver has one of them.
-	possible := filter(inv.Sidecars, func(sidecar *Deployed) bool { return slices.Contains(sidecar.Candidates, driver) })
+	possible := lists.Filter(inv.Sidecars, func(sidecar *Deployed) bool { return slices.Contains(sidecar.Candidates, driver) })
 	hasEnoughPossible := len(possible) > 0 && len(possible) >= len(possible[0].Candidates)
 	return hasEnoughPossible || len(inv.SidecarsOf(driver)) > 0
 }
@@ -236,9 +237,4 @@ func (inv *Inventory) mayServeUnserved(sidecar *Deployed, drivers sets.Set[strin
 	// A driver without a StorageClass needs no sidecar.
 	needingSidecar := inv.screening.unserved.Intersection(inv.driversWithClass())
 	return slices.ContainsFunc(needingSidecar.UnsortedList(), inv.mayBeInstalled)
-}
-
-// filter returns the items for which keep is true, in a new slice.
-func filter[T any](items []T, keep func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(items), func(item T) bool { return !keep(item) })
 }

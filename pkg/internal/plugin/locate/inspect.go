@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file reads what a pod spec alone does not show about a sidecar: its options, which may
@@ -54,7 +55,7 @@ func (s Survey) inspectAll(ctx context.Context, inv *Inventory) {
 		return
 	}
 
-	denied := filter(inv.Sidecars, (*Deployed).isDenied)
+	denied := lists.Filter(inv.Sidecars, (*Deployed).isDenied)
 	workqueue.ParallelizeUntil(ctx, maxParallelOptions, len(denied), func(i int) { s.readOptions(ctx, denied[i]) })
 
 	var inspecting sync.WaitGroup

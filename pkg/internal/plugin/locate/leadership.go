@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
@@ -127,7 +128,7 @@ func (inv *Inventory) leadershipAmong(driver string, leaders LeaderLeases, recor
 	hasOurLeader := slices.ContainsFunc(held, func(lease *coordinationv1.Lease) bool {
 		return election.IsOwnProgram(holderOf(lease))
 	})
-	l.hasOurProcess = hasOurLeader || podsProveOurs(filter(inv.Sidecars, (*Deployed).isUnaccountedFor))
+	l.hasOurProcess = hasOurLeader || podsProveOurs(lists.Filter(inv.Sidecars, (*Deployed).isUnaccountedFor))
 	return l
 }
 

@@ -112,13 +112,17 @@ func leasesHeldAt(leases []*coordinationv1.Lease, at time.Time) []*coordinationv
 	return held
 }
 
+// Expiry returns when a Lease expires unless it is renewed.
+func Expiry(lease *coordinationv1.Lease) time.Time {
+	return Renewed(lease).Add(time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second)
+}
+
 // checkHeld returns nil if the leader Lease has a holder that renews it. Otherwise, the error wraps
 // ErrInactive, or errJustExpired if a difference between the clocks could explain the expiry.
 func checkHeld(lease *coordinationv1.Lease, asOf time.Time) error {
 	name := lease.Namespace + "/" + lease.Name
 	renewedAt := Renewed(lease).UTC().Format(time.RFC3339)
-	duration := time.Duration(ptr.Deref(lease.Spec.LeaseDurationSeconds, 0)) * time.Second
-	overdue := asOf.Sub(Renewed(lease).Add(duration))
+	overdue := asOf.Sub(Expiry(lease))
 
 	if holderOf(lease) == "" || overdue > clockMargin {
 		lastHolderClause := ""

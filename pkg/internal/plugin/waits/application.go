@@ -6,6 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // Application is a pod or a workload that a user asks about, together with its pods.
@@ -66,16 +68,16 @@ func (c *Cluster) isTroubledAppPod(pod *corev1.Pod) bool {
 func (c *Cluster) troubledPodsOf(a Application) []*corev1.Pod {
 	hasNotFailed := func(pod *corev1.Pod) bool { return pod.Status.Phase != corev1.PodFailed }
 	if slices.ContainsFunc(a.Pods, hasNotFailed) {
-		return filter(a.Pods, c.isWorthReporting)
+		return lists.Filter(a.Pods, c.isWorthReporting)
 	}
-	return filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isWorthReporting(pod) })
+	return lists.Filter(a.Pods, func(pod *corev1.Pod) bool { return isDone(pod) || c.isWorthReporting(pod) })
 }
 
 // WithoutClaims describes an application that has no PVC, in a clause without a subject. If one of
 // its pods isn't working, the clause also says why.
 func (c *Cluster) WithoutClaims(a Application) string {
 	text := "uses no PVC, so no storage is involved"
-	if inline := filter(a.volumes(), mayUseStorageSystem); len(inline) > 0 {
+	if inline := lists.Filter(a.volumes(), mayUseStorageSystem); len(inline) > 0 {
 		text = "uses no PVC, but defines the volume " + inline[0].Name + " in its own spec"
 	}
 

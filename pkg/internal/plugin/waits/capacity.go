@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file checks whether the CSIStorageCapacity objects keep the scheduler from placing a PVC.
@@ -41,7 +43,7 @@ func (f ClaimFacts) capacityObstacle(pod *corev1.Pod) obstacle {
 	if len(nodes) == 0 && len(published) > 0 {
 		return obstacle{} // Without nodes, it is unknown which of the objects apply.
 	}
-	withRoom := filter(published, f.fitsInto)
+	withRoom := lists.Filter(published, f.fitsInto)
 	if slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return anyAppliesTo(withRoom, node) }) {
 		return obstacle{}
 	}
@@ -133,7 +135,7 @@ func (c *Cluster) candidateNodes(pod *corev1.Pod, class *storagev1.StorageClass)
 	if terms := allowedTopologyTerms(class); len(terms) > 0 {
 		nodes = nodesMatching(nodes, terms)
 	}
-	return filter(nodes, selectedBy(pod))
+	return lists.Filter(nodes, selectedBy(pod))
 }
 
 // classOnNode is a key of Cluster.capacityCache.

@@ -143,14 +143,3 @@ func SortedClaims(claims Claims, keep func(*corev1.PersistentVolumeClaim) bool) 
 	slices.SortFunc(kept, func(a, b *corev1.PersistentVolumeClaim) int { return compareKeys(KeyOf(a), KeyOf(b)) })
 	return kept
 }
-
-// filter returns a new slice with the items for which keep is true, or nil if there are none.
-func filter[T any](items []T, keep func(T) bool) []T {
-	var kept []T
-	for _, item := range items {
-		if keep(item) {
-			kept = append(kept, item)
-		}
-	}
-	return kept
-}

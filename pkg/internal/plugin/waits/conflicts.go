@@ -15,6 +15,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -51,11 +52,11 @@ func (c *Cluster) ConflictsOf(claim *corev1.PersistentVolumeClaim) ([]Conflict, 
 	}
 
 	pods, podsErr := c.TroubledPods.get(claim.Namespace)
-	conflicts, nodesErr := c.findConflicts(filter(pods.using(claim), mayHaveConflict))
+	conflicts, nodesErr := c.findConflicts(lists.Filter(pods.using(claim), mayHaveConflict))
 	involvesClaim := func(conflict Conflict) bool {
 		return conflict.Older.Claim.Name == claim.Name || conflict.Newer.Claim.Name == claim.Name
 	}
-	return filter(conflicts, involvesClaim), cmp.Or(podsErr, nodesErr)
+	return lists.Filter(conflicts, involvesClaim), cmp.Or(podsErr, nodesErr)
 }
 
 // conflictFindings returns a finding for each conflict in the scope. It also returns all pods that
@@ -64,7 +65,7 @@ func (c *Cluster) conflictFindings(s scope) ([]Finding, sets.Set[*corev1.Pod]) {
 	// A pod is indexed once for each of its PVCs, so a set removes the duplicates.
 	candidates := sets.New[*corev1.Pod]()
 	for _, pods := range c.TroubledPods.bestEffort() {
-		candidates.Insert(filter(pods, mayHaveConflict)...)
+		candidates.Insert(lists.Filter(pods, mayHaveConflict)...)
 	}
 	sorted := slices.SortedFunc(maps.Keys(candidates), func(a, b *corev1.Pod) int {
 		return compareKeys(KeyOf(a), KeyOf(b))

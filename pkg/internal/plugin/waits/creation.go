@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file explains why a controller has not created a PVC, or a pod that would use it.
@@ -19,7 +21,7 @@ func (c *Cluster) OfMissing(claim types.NamespacedName) Wait {
 	if w := c.waitForWorkloads(claim); w.Cause != "" {
 		all = append(all, w)
 	}
-	for _, pod := range filter(c.TroubledPods.bestEffort()[claim], awaitsStart) {
+	for _, pod := range lists.Filter(c.TroubledPods.bestEffort()[claim], awaitsStart) {
 		all = append(all, c.waitForMissingClaim(pod, claim).notBefore(waitingSince(pod)))
 	}
 	return mergeWaits(all)
@@ -106,7 +108,7 @@ func (c *Cluster) waitForWorkload(owner *workloadSummary, claim types.Namespaced
 			return w.notBefore(c.Now)
 		}
 		// This PVC exists, so the failures to create it are outdated.
-		events = filter(events, func(event *corev1.Event) bool { return !mentions(event.Message, claimName) })
+		events = lists.Filter(events, func(event *corev1.Event) bool { return !mentions(event.Message, claimName) })
 	}
 	failure := createStep.currentFailure(eventsMentioning(events, podName))
 	return c.waitForCreation(owner, "pod "+podName, c.quoteFailure(failure))

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -126,7 +127,7 @@ func (f ClaimFacts) waitForOtherCopies() (_ Wait, isQueued bool) {
 	}
 
 	copies := 0
-	for _, record := range filter(f.Records, isInProgress) {
+	for _, record := range lists.Filter(f.Records, isInProgress) {
 		op := record.Operation
 		if op.Claim.UID == f.Claim.UID {
 			return Wait{}, false // The PVC's own operation has begun.

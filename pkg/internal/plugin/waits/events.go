@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
@@ -125,7 +126,7 @@ func newestEvent(events []*corev1.Event, reasons ...string) *corev1.Event {
 
 // eventsMentioning returns the events whose message contains the name as a whole word.
 func eventsMentioning(events []*corev1.Event, name string) []*corev1.Event {
-	return filter(events, func(event *corev1.Event) bool { return mentions(event.Message, name) })
+	return lists.Filter(events, func(event *corev1.Event) bool { return mentions(event.Message, name) })
 }
 
 // lastSeen returns when the event last occurred. The two Event APIs have different fields for that.

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -99,7 +100,7 @@ func (f ClaimFacts) LastFailure() *Failure {
 // outdated once it has done its part. It uses the same reason as the sidecar, most often because a
 // PVC was created before its class, and such an event outlives its cause.
 func withoutControllerFailures(events []*corev1.Event) []*corev1.Event {
-	return filter(events, func(event *corev1.Event) bool {
+	return lists.Filter(events, func(event *corev1.Event) bool {
 		return event.Source.Component != pvController || event.Reason != "ProvisioningFailed"
 	})
 }

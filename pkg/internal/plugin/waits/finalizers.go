@@ -3,6 +3,7 @@ package waits
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/source"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
@@ -86,7 +87,7 @@ func waitForClones(claim *corev1.PersistentVolumeClaim, users Users) Wait {
 	// If no clone is pending, an operation that still copies the PVC is orphaned: its own PVC no
 	// longer needs the volume.
 	var orphans []string
-	for _, record := range filter(users.Records, isInProgress) {
+	for _, record := range lists.Filter(users.Records, isInProgress) {
 		if op := record.Operation; copiesFrom(op, wellknown.KindClaim, claim.Namespace, claim.Name) {
 			orphans = append(orphans, op.Claim.Namespace+"/"+op.Claim.Name+" in "+Where(record))
 		}

@@ -6,6 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // The reasons of the findings that can count as stuck. They follow from the state of objects alone.
@@ -37,8 +39,8 @@ func (f Finding) Names() []string {
 // An error means that the PVC's pods are unknown.
 func (c *Cluster) OfBound(claim *corev1.PersistentVolumeClaim) ([]Finding, error) {
 	troubled, err := c.TroubledPods.get(claim.Namespace)
-	appPods := filter(c.troubledAppPods, func(pod *corev1.Pod) bool { return Uses(pod, claim) })
-	otherPods := filter(troubled.using(claim), func(pod *corev1.Pod) bool {
+	appPods := lists.Filter(c.troubledAppPods, func(pod *corev1.Pod) bool { return Uses(pod, claim) })
+	otherPods := lists.Filter(troubled.using(claim), func(pod *corev1.Pod) bool {
 		return c.isWorthReporting(pod) && !c.isTroubledAppPod(pod)
 	})
 	findings := c.findingsOfBound(claim, slices.Concat(appPods, otherPods), podClaim.detailedWait)

@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -90,7 +91,7 @@ type volumeIndex struct {
 func (l Lists) indexVolumes(settings provisioning.Settings, perNode bool, now time.Time) *volumeIndex {
 	var staticNFS []*corev1.PersistentVolume
 	if !perNode {
-		staticNFS = filter(l.All, directory.IsStaticNFS)
+		staticNFS = lists.Filter(l.All, directory.IsStaticNFS)
 	}
 
 	index := &volumeIndex{

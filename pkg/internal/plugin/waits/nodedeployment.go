@@ -10,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -33,7 +34,7 @@ func (c *Cluster) DeleterOf(
 	health func(node string) locate.Health,
 ) locate.Health {
 	const anyNode = ""
-	perNode := filter(workloads, (*locate.Deployed).PerNode)
+	perNode := lists.Filter(workloads, (*locate.Deployed).PerNode)
 	if len(perNode) == 0 || len(affinityOf(pv)) == 0 || !volume.ShouldDelete(pv) {
 		return health(anyNode)
 	}
@@ -75,7 +76,7 @@ func (c *Cluster) DeleterOf(
 // nodesThatCanDelete returns every node that can reach the volume, followed by ownNode if that still
 // exists. The node that created a volume deletes it even after losing the labels in its affinity.
 func nodesThatCanDelete(pv *corev1.PersistentVolume, ownNode string, nodes []*corev1.Node) []*corev1.Node {
-	own := filter(nodes, func(node *corev1.Node) bool { return node.Name == ownNode })
+	own := lists.Filter(nodes, func(node *corev1.Node) bool { return node.Name == ownNode })
 	return slices.Concat(nodesMatching(nodes, affinityOf(pv)), own)
 }
 

@@ -8,6 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/storage/ephemeral"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file relates pods to the PVCs that they use.
@@ -32,7 +34,7 @@ func (p Pods) Add(pod *corev1.Pod) {
 
 // using returns the pods that use the PVC; see Uses.
 func (p Pods) using(claim *corev1.PersistentVolumeClaim) []*corev1.Pod {
-	return filter(p[KeyOf(claim)], func(pod *corev1.Pod) bool { return Uses(pod, claim) })
+	return lists.Filter(p[KeyOf(claim)], func(pod *corev1.Pod) bool { return Uses(pod, claim) })
 }
 
 // PodsOf returns the pods that use the PVC. With an error, some may be missing.

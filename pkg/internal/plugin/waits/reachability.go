@@ -6,6 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file compares the nodes on which a pod may run with the nodes that can reach its volume.
@@ -53,7 +55,7 @@ func (c *Cluster) describeNodeLimit(pod *corev1.Pod, pv *corev1.PersistentVolume
 	if err != nil {
 		return limit
 	}
-	candidates := filter(nodesMatching(nodes, terms), selectedBy(pod))
+	candidates := lists.Filter(nodesMatching(nodes, terms), selectedBy(pod))
 	if len(candidates) == 0 {
 		return "no node matches the pod's own nodeSelector and node affinity"
 	}

@@ -10,6 +10,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -125,7 +126,7 @@ func (c *Cluster) waitForFileSystemResize(claim *corev1.PersistentVolumeClaim) W
 		if pod.Status.Phase != corev1.PodRunning {
 			continue
 		}
-		if failure := resizeStep.currentFailure(filter(c.podEvents(pod), mayBeAboutVolume)); failure != nil {
+		if failure := resizeStep.currentFailure(lists.Filter(c.podEvents(pod), mayBeAboutVolume)); failure != nil {
 			return newWaitf(Failing, "", "fails in pod %s: %s", pod.Name, QuoteEvent(failure, c.Now))
 		}
 		w = newWaitf(Transient, "", "is waiting for the kubelet to resize the file system: "+

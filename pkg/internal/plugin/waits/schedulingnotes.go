@@ -8,6 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file quotes what schedulers and autoscalers report about a pod that has no node.
@@ -22,7 +24,7 @@ func (c *Cluster) SchedulingNotes(key types.NamespacedName) []string {
 	// If the PVC holds up its pods, their events only repeat the symptom.
 	var notes []string
 	if !c.claimHoldsUpPods(key) {
-		notes = c.quoteSchedulingEvents(filter(pods, awaitsScheduler))
+		notes = c.quoteSchedulingEvents(lists.Filter(pods, awaitsScheduler))
 	}
 	if note := c.noteOnHold(key); note != "" {
 		notes = append(notes, note)
@@ -32,7 +34,7 @@ func (c *Cluster) SchedulingNotes(key types.NamespacedName) []string {
 	for _, misspelled := range c.misspellingsOf(key) {
 		pods = append(pods, c.TroubledPods.bestEffort()[misspelled]...)
 	}
-	for _, pod := range filter(pods, awaitsScheduler) {
+	for _, pod := range lists.Filter(pods, awaitsScheduler) {
 		if advice := c.outdatedTemplateAdvice(pod); advice != "" {
 			return append(notes, advice)
 		}

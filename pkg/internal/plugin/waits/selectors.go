@@ -9,6 +9,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file evaluates and describes node selectors. A node matches a list of terms if it matches any
@@ -43,7 +45,7 @@ func nodesMatching(nodes []*corev1.Node, terms []corev1.NodeSelectorTerm) []*cor
 	selector := nodeaffinity.NewLazyErrorNodeSelector(&corev1.NodeSelector{NodeSelectorTerms: terms})
 	// The scheduler compares a volume only with the labels of a node, and not with its name.
 	var labelsOnly corev1.Node
-	return filter(nodes, func(node *corev1.Node) bool {
+	return lists.Filter(nodes, func(node *corev1.Node) bool {
 		labelsOnly.Labels = node.Labels
 		matches, _ := selector.Match(&labelsOnly) // An invalid term matches nothing.
 		return matches

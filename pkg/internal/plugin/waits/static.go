@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -168,7 +169,7 @@ func (c *Cluster) allMismatches(claim *corev1.PersistentVolumeClaim, pv *corev1.
 	}
 
 	// For a PVC that is waiting for a pod, the scheduler also considers the volume's node affinity.
-	for _, pod := range filter(c.TroubledPods.bestEffort().using(claim), awaitsStart) {
+	for _, pod := range lists.Filter(c.TroubledPods.bestEffort().using(claim), awaitsStart) {
 		if why := c.whyUnreachable(pod, pv); why != "" {
 			return []string{"its nodeAffinity " + why}
 		}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // Survey is what the commands status and explain -A report about the problems of many PVCs that
@@ -88,7 +89,7 @@ func (c *Cluster) findingsIn(s scope) []Finding {
 				Finding{Wait: c.NameClash(claim), Claim: key},
 			)
 		default:
-			pods := filter(c.TroubledPods.bestEffort().using(claim), needsExplanation)
+			pods := lists.Filter(c.TroubledPods.bestEffort().using(claim), needsExplanation)
 			findings = append(findings, c.findingsOfBound(claim, pods, podClaim.briefWait)...)
 		}
 	}

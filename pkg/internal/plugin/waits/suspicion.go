@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
@@ -55,7 +56,7 @@ func (c *Cluster) Choose(a Application) string {
 
 // rankClaim ranks one PVC of the application. The PVC need not exist.
 func (c *Cluster) rankClaim(key types.NamespacedName) suspicion {
-	pods := filter(c.troubledAppPods, func(pod *corev1.Pod) bool {
+	pods := lists.Filter(c.troubledAppPods, func(pod *corev1.Pod) bool {
 		return slices.Contains(claimNames(pod), key.Name)
 	})
 	claim, _ := c.findClaim(key.Namespace, key.Name)

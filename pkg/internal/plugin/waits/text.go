@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file has the helpers that build and compare the text of causes.
@@ -43,7 +44,7 @@ func Enumerate(items []string, separator string) string {
 
 // joinClauses joins the parts that aren't empty with semicolons.
 func joinClauses(parts ...string) string {
-	return strings.Join(filter(parts, func(part string) bool { return part != "" }), "; ")
+	return strings.Join(lists.Filter(parts, func(part string) bool { return part != "" }), "; ")
 }
 
 var (

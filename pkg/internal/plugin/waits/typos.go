@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -35,7 +36,7 @@ func mayBeTypo(a, b string) bool {
 // describeSimilar says which of the existing names of a kind resemble the missing name. It returns ""
 // if none does.
 func describeSimilar(kind, missing string, existing []string) string {
-	similar := filter(existing, func(name string) bool { return mayBeTypo(missing, name) })
+	similar := lists.Filter(existing, func(name string) bool { return mayBeTypo(missing, name) })
 	if len(similar) == 0 {
 		return ""
 	}
@@ -57,7 +58,7 @@ func (c *Cluster) SimilarClaims(missing types.NamespacedName) string {
 func (c *Cluster) describeMisspellings(claim *corev1.PersistentVolumeClaim) string {
 	var clauses []string
 	for _, key := range c.misspellingsOf(KeyOf(claim)) {
-		pod := filter(c.TroubledPods.bestEffort()[key], awaitsStart)[0]
+		pod := lists.Filter(c.TroubledPods.bestEffort()[key], awaitsStart)[0]
 		clause := fmt.Sprintf("pod %s is waiting for PVC %s, which does not exist", pod.Name, Quote(key.Name))
 		clauses = append(clauses, clause)
 	}

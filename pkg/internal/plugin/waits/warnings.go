@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file selects and quotes the Warning events of a pod. It leaves out those whose cause is over,
@@ -99,7 +101,7 @@ func (c *Cluster) currentWarnings(pod *corev1.Pod) []*corev1.Event {
 	events := c.eventsSinceProblem(pod)
 	isMounted := c.areVolumesMounted(pod)
 
-	current := filter(events, func(event *corev1.Event) bool {
+	current := lists.Filter(events, func(event *corev1.Event) bool {
 		switch {
 		case createStep.isFailure(event):
 			// The event is about the PVC of an ephemeral volume, which exists once the pod has a
@@ -126,7 +128,7 @@ func (c *Cluster) eventsSinceProblem(pod *corev1.Pod) []*corev1.Event {
 
 	// A probe fails for a while before the pod stops being ready, so there is a margin.
 	cutoff := waitingSince(pod).Add(-stuckAfter)
-	return filter(events, func(event *corev1.Event) bool { return lastSeen(event).After(cutoff) })
+	return lists.Filter(events, func(event *corev1.Event) bool { return lastSeen(event).After(cutoff) })
 }
 
 // areVolumesMounted reports whether the pod's status or events show that all its volumes are mounted.
@@ -167,7 +169,7 @@ func (c *Cluster) isAttachFailing(pod *corev1.Pod, pvName string, events []*core
 	if pvName != "" && c.isAttached(pod, pvName) {
 		return false
 	}
-	aboutVolume := filter(events, func(event *corev1.Event) bool { return volumeNameIn(event) == pvName })
+	aboutVolume := lists.Filter(events, func(event *corev1.Event) bool { return volumeNameIn(event) == pvName })
 	return attachStep.currentFailure(aboutVolume) != nil
 }
 

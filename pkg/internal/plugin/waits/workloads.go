@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
 // This file works out which pods and PVCs a workload should create, but has not created.
@@ -92,7 +93,7 @@ func summarizeWorkload(object metav1.Object) (*workloadSummary, []corev1.Volume)
 			summary.firstOrdinal = int(typed.Spec.Ordinals.Start)
 		}
 		// A volumeClaimTemplate replaces the pod template's volume of the same name.
-		volumes = filter(typed.Spec.Template.Spec.Volumes, func(v corev1.Volume) bool {
+		volumes = lists.Filter(typed.Spec.Template.Spec.Volumes, func(v corev1.Volume) bool {
 			return !summary.hasClaimTemplate(v.Name)
 		})
 	case *appsv1.DaemonSet:
@@ -178,7 +179,7 @@ func (w *workloadSummary) claimsThroughNextPod() []types.NamespacedName {
 
 // workloadsUsing returns the workloads that lack pods and use the PVC.
 func (c *Cluster) workloadsUsing(claim types.NamespacedName) []*workloadSummary {
-	return filter(c.Workloads.bestEffort()[claim.Namespace], func(summary *workloadSummary) bool {
+	return lists.Filter(c.Workloads.bestEffort()[claim.Namespace], func(summary *workloadSummary) bool {
 		template, _ := summary.templateOf(claim.Name)
 		usesClaim := template != nil || slices.Contains(summary.sharedClaims, claim.Name)
 		return usesClaim && summary.lacksPods()
