@@ -14,7 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-// This file runs the command undelete: it finds the claims of the arguments, reads a snapshot, and
+// This file runs the command undelete: it finds the claims of the arguments, reads a cluster state, and
 // starts either a plain undelete or a restart.
 
 // Answer implements query.Command.
@@ -35,7 +35,7 @@ func (o *undeleteCommand) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, wrongNames
 	}
 
-	u := o.newUndeleter(&snapshot{callerOptions: o.Options, namespace: o.commonNamespace(requests)}, c)
+	u := o.newUndeleter(&clusterState{callerOptions: o.Options, namespace: o.commonNamespace(requests)}, c)
 	if o.dryRun == dryRunNone {
 		u.retainEarly(ctx, selectClaims(o.flags, claims))
 	}
@@ -186,7 +186,7 @@ func (o *undeleteCommand) findClaim(
 
 // requestsForAll returns the requests that --all stands for, with the most urgent first. There is
 // one for each claim name that has a volume to undelete, or whose volume was undeleted earlier.
-func (s *snapshot) requestsForAll(flags request) []request {
+func (s *clusterState) requestsForAll(flags request) []request {
 	volumes := s.findVolumes(func(v *volume) bool {
 		needsUndelete := v.lacksClaim() && !s.isMigrationLeftover(v, flags)
 		wasUndeleted := v.receipt().From == v.claimKey.Name

@@ -42,7 +42,7 @@ func (u *undeleter) reportOn(ctx context.Context, results []*result, a adviser) 
 		u.readWorkloads(ctx, u.client, namespace)
 		a.request.Namespace = namespace
 		a.results = byNamespace[namespace]
-		a.rescue = u.newRescue(namespace, a.plansToFinish(u.snapshot))
+		a.rescue = u.newRescue(namespace, a.plansToFinish(u.clusterState))
 		if report.DryRun {
 			// A dry run protects nothing, so following the usual next steps would erase data.
 			report.addAdvice(a, []string{repeatForReal})
@@ -100,7 +100,7 @@ func (u *undeleter) serve(ctx context.Context, r request, protectErr, conflict e
 	return res
 }
 
-// attempt plans the request on the current snapshot, and carries out the plan. Even with an error,
+// attempt plans the request on the current cluster state, and carries out the plan. Even with an error,
 // it returns a result that says how far it got.
 func (u *undeleter) attempt(ctx context.Context, r request, protectErr, conflict error) (*result, error) {
 	retainErr := u.retain(ctx, r)

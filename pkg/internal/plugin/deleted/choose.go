@@ -31,7 +31,7 @@ type request struct {
 func (r request) argument() string { return cmp.Or(r.Claim, "pv/"+r.PV) }
 
 // relatedVolumes returns all volumes of the claim name that the request is about.
-func (s *snapshot) relatedVolumes(r request) []*volume {
+func (s *clusterState) relatedVolumes(r request) []*volume {
 	if r.PV == "" {
 		return s.volumesOfClaimName(r.Namespace, r.Claim)
 	}
@@ -43,7 +43,7 @@ func (s *snapshot) relatedVolumes(r request) []*volume {
 
 // choose returns the volume that the request means. It never chooses among several, because the
 // newest may be an empty replacement.
-func (s *snapshot) choose(r request) (*volume, error) {
+func (s *clusterState) choose(r request) (*volume, error) {
 	if r.PV != "" {
 		if v := s.volumeByName(r.PV); v != nil {
 			return v, nil
@@ -78,7 +78,7 @@ func (s *snapshot) choose(r request) (*volume, error) {
 // chosenEarlier returns the volume that an earlier run of the same request chose, or nil. A repeated
 // run must not choose among the remaining candidates, which can include the empty volume that the
 // application had in the meantime.
-func (s *snapshot) chosenEarlier(r request, candidates []*volume) *volume {
+func (s *clusterState) chosenEarlier(r request, candidates []*volume) *volume {
 	volumes := s.byClaim[types.NamespacedName{Namespace: r.Namespace, Name: cmp.Or(r.asClaim, r.Claim)}]
 	for _, v := range volumes {
 		if r.asClaim == "" && s.newPlan(v, r).ongoingRestart() != nil {
@@ -103,7 +103,7 @@ func (s *snapshot) chosenEarlier(r request, candidates []*volume) *volume {
 
 // isMigrationLeftover reports whether a migration to CSI has probably left the volume behind. A
 // claim's name doesn't select such a volume, but pv/VOLUME still does.
-func (s *snapshot) isMigrationLeftover(v *volume, r request) bool {
+func (s *clusterState) isMigrationLeftover(v *volume, r request) bool {
 	if !v.driver.notCSI || v.state != released {
 		return false
 	}
@@ -119,7 +119,7 @@ func (s *snapshot) isMigrationLeftover(v *volume, r request) bool {
 }
 
 // noVolumeError returns the error for a claim name that no PV refers to.
-func (s *snapshot) noVolumeError(r request) error {
+func (s *clusterState) noVolumeError(r request) error {
 	claim := s.claims[types.NamespacedName{Namespace: r.Namespace, Name: r.Claim}]
 	if s.lacksPV(claim) {
 		return errors.New("its PersistentVolume is missing. " + ifRecreatedEarlier)
@@ -143,7 +143,7 @@ func (e ambiguousNameError) Error() string {
 }
 
 // conflicts returns an error for each request that competes with another for a claim name or a volume.
-func (s *snapshot) conflicts(requests []request) map[request]error {
+func (s *clusterState) conflicts(requests []request) map[request]error {
 	var plans []plan
 	for _, r := range requests {
 		// The error of decide is reported when the request is served.

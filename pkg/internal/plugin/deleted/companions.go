@@ -84,14 +84,14 @@ func (r *rescue) returnsByItself(p plan, companion *corev1.PersistentVolumeClaim
 
 // awaitsRescue reports whether the claim name has a volume that can still be rescued, and no volume
 // that is already reserved for it.
-func (s *snapshot) awaitsRescue(key types.NamespacedName) bool {
+func (s *clusterState) awaitsRescue(key types.NamespacedName) bool {
 	volumes := s.byClaim[key]
 	return slices.ContainsFunc(volumes, s.canBeRescued) && !slices.ContainsFunc(volumes, (*volume).hasLastingReservation)
 }
 
 // canBeRescued reports whether the volume has lost its claim, and undelete with that claim's name
 // could still bring it back.
-func (s *snapshot) canBeRescued(v *volume) bool {
+func (s *clusterState) canBeRescued(v *volume) bool {
 	if !v.lacksClaim() || v.nodeLoss != "" || s.isMigrationLeftover(v, request{}) {
 		return false
 	}

@@ -28,7 +28,7 @@ func completion(
 		}
 
 		pvs, err := listPVs(ctx, c)
-		s := &snapshot{namespace: namespace}
+		s := &clusterState{namespace: namespace}
 		// If the claims can't be listed, the only loss is that Terminating claims aren't offered.
 		_ = s.readClaims(ctx, c)
 
@@ -41,8 +41,8 @@ func completion(
 }
 
 // seemsToLackClaim reports whether the PV is released or reserved, or its claim is deleted. Unlike
-// volume.lacksClaim, it needs no indexed snapshot.
-func (s *snapshot) seemsToLackClaim(pv *corev1.PersistentVolume) bool {
+// volume.lacksClaim, it needs no indexed cluster state.
+func (s *clusterState) seemsToLackClaim(pv *corev1.PersistentVolume) bool {
 	if pv.Spec.ClaimRef == nil {
 		return false
 	}

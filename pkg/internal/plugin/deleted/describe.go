@@ -32,9 +32,9 @@ type Describer struct {
 	// Namespaces returns the namespaces that the caller has read, which saves a request for each PVC.
 	Namespaces func() (map[string]*corev1.Namespace, error)
 
-	// connection and snapshot are nil until they are first needed.
-	connection *connection
-	snapshot   *snapshot
+	// connection and clusterState are nil until they are first needed.
+	connection   *connection
+	clusterState *clusterState
 }
 
 // Description is what deleted says about a PVC name.
@@ -58,7 +58,7 @@ func (d *Describer) Describe(
 		d.connection = c
 	}
 
-	if d.snapshot == nil {
+	if d.clusterState == nil {
 		if !d.mayBeListed(ctx, name, claim) {
 			return Description{}, nil
 		}
@@ -67,17 +67,17 @@ func (d *Describer) Describe(
 		if err != nil {
 			return Description{}, withRoleHint(err)
 		}
-		d.snapshot = s
+		d.clusterState = s
 	}
-	return d.snapshot.describe(name), nil
+	return d.clusterState.describe(name), nil
 }
 
-// mayBeListed reports whether there is anything to describe. It decides from a partial snapshot, so
+// mayBeListed reports whether there is anything to describe. It decides from a partial cluster state, so
 // that a healthy PVC doesn't cause the search for sidecars, which lists all pods of the cluster.
 func (d *Describer) mayBeListed(
 	ctx context.Context, name types.NamespacedName, claim *corev1.PersistentVolumeClaim,
 ) bool {
-	s := snapshot{
+	s := clusterState{
 		inventory: &locate.Inventory{},
 		namespace: name.Namespace,
 		pvs:       d.PVs,
@@ -97,7 +97,7 @@ func (d *Describer) mayBeListed(
 }
 
 // describe returns a paragraph for each volume that deleted lists under the name, followed by notes.
-func (s *snapshot) describe(name types.NamespacedName) Description {
+func (s *clusterState) describe(name types.NamespacedName) Description {
 	claim := s.claims[name]
 	var listed []*volume
 	var notes []string
@@ -129,7 +129,7 @@ func (s *snapshot) describe(name types.NamespacedName) Description {
 }
 
 // describeVolumes returns the paragraphs about the volumes of one name. It sorts the volumes.
-func (s *snapshot) describeVolumes(namespace string, volumes []*volume) []string {
+func (s *clusterState) describeVolumes(namespace string, volumes []*volume) []string {
 	// The latest release comes first, because it is most likely the accident. A reserved volume no
 	// longer records its release, and counts as the latest.
 	releasedAt := func(v *volume) time.Time { return cmp.Or(v.releasedAt(s.now), s.now) }
@@ -150,7 +150,7 @@ func (s *snapshot) describeVolumes(namespace string, volumes []*volume) []string
 }
 
 // describeVolume says what happens to the volume and, if a command helps, which one to run.
-func (s *snapshot) describeVolume(v *volume) string {
+func (s *clusterState) describeVolume(v *volume) string {
 	deletion := v.deletion(s.now)
 	pv := fmt.Sprintf("PersistentVolume %s (%s, created %s)",
 		v.pv.Name, v.pv.Spec.Capacity.Storage(), timeCell(waits.CreatedAt(v.pv)))
@@ -191,7 +191,7 @@ func (s *snapshot) describeVolume(v *volume) string {
 
 // isSuperseded reports whether a migration or a rescue has replaced the released volume. That stays
 // true after a second accident has released the rescued volume too.
-func (s *snapshot) isSuperseded(v *volume) bool {
+func (s *clusterState) isSuperseded(v *volume) bool {
 	if v.state != released {
 		return false
 	}

@@ -1,5 +1,5 @@
 // Package deleted has two commands: deleted lists the volumes of deleted claims (PVCs), and undelete
-// brings them back. Both read a snapshot of the cluster, and ask the packages guard and rebind what
+// brings them back. Both read a cluster state of the cluster, and ask the packages guard and rebind what
 // the sidecar would do. docs/design/undelete.md has the rules of undelete, and the reasons for them.
 //
 // # Terms
@@ -20,7 +20,7 @@
 // # What both commands read
 //
 //  1. connect.go connects to the API server, and read.go reads the objects.
-//  2. snapshot.go indexes them.
+//  2. clusterstate.go indexes them.
 //  3. volume.go describes a PV and its claim, and driver.go the sidecar that would delete it.
 //  4. risk.go says whether the data is about to be erased, and safety.go until when it is safe.
 //     doubt.go finds the signs that it may have been erased already.
@@ -36,7 +36,7 @@
 // # The ordinary path of undelete
 //
 //  1. undelete.go parses the command line, and answer.go starts the work.
-//  2. early.go sets Retain on the volumes of Terminating claims, before the snapshot is read.
+//  2. early.go sets Retain on the volumes of Terminating claims, before the cluster state is read.
 //  3. apply.go serves each request, with the state and the writes of undeleter.go.
 //  4. protect.go sets Retain wherever else only a pod keeps the data.
 //  5. choose.go finds the volume that is meant.

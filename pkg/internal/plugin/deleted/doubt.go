@@ -112,7 +112,7 @@ func (d *driver) originalServesSince(from time.Time) time.Time {
 
 // doubtAbout returns why the volume's data may be gone in spite of Retain or a claim, or "". That
 // includes what only this run has noticed.
-func (s *snapshot) doubtAbout(v *volume) string {
+func (s *clusterState) doubtAbout(v *volume) string {
 	if doubt := s.doubts[v.pv.Name]; doubt != "" {
 		return doubt
 	}

@@ -52,8 +52,8 @@ func (d *driver) noDelayReason() string {
 	return ""
 }
 
-// findSidecar fills in what the snapshot shows about the driver's sidecar.
-func (s *snapshot) findSidecar(d *driver) {
+// findSidecar fills in what the cluster state shows about the driver's sidecar.
+func (s *clusterState) findSidecar(d *driver) {
 	sidecars := s.inventory.SidecarsOf(d.name)
 	leadership := s.inventory.Leadership(d.name, d.records)
 	d.runsExternalProvisioner = leadership.RunsOriginal(sidecars...)

@@ -142,11 +142,11 @@ func ofOtherDriver(changes ...change) change {
 	}
 }
 
-// seenOfSidecar reads a snapshot for the command, and describes what it has about the sidecar.
+// seenOfSidecar reads a cluster state for the command, and describes what it has about the sidecar.
 func (s *served) seenOfSidecar(commandLine string) string {
 	s.t.Helper()
 	o := s.command(commandLine).Shared().Options
-	var snap *snapshot
+	var snap *clusterState
 	s.inSimulatedTime(func(ctx context.Context) { _, snap = s.read(ctx, o) })
 
 	d := snap.drivers[driverName]
@@ -441,7 +441,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 
 			command := "undelete data -n team " + tc.flags
 			if got := s.seenOfSidecar(command); got != tc.seen {
-				t.Errorf("the snapshot has %q about the sidecar, want %q", got, tc.seen)
+				t.Errorf("the cluster state has %q about the sidecar, want %q", got, tc.seen)
 			}
 			s.checkRun(command, tc.want)
 		})

@@ -40,7 +40,7 @@ func selectClaims(flags request, named []types.NamespacedName) claimSelection {
 }
 
 // retainEarly sets Retain on the volumes of the selected claims, and adds them to u.retained. It
-// needs no snapshot.
+// needs no cluster state.
 func (u *undeleter) retainEarly(ctx context.Context, selected claimSelection) {
 	// A conflict need not mean that the volume was released. A label may have changed, for example.
 	const maxAttempts = 3
@@ -57,9 +57,9 @@ func (u *undeleter) retainEarly(ctx context.Context, selected claimSelection) {
 }
 
 // readVolumesOfDeletedClaims returns the volumes of the namespace's selected claims that are deleted.
-// They lack what only a complete snapshot shows, such as their driver and attachments.
+// They lack what only a complete cluster state shows, such as their driver and attachments.
 func readVolumesOfDeletedClaims(ctx context.Context, c *connection, namespace string, selected claimSelection) []*volume {
-	s := &snapshot{namespace: namespace, inventory: &locate.Inventory{}, namespaces: map[string]namespaceFacts{}}
+	s := &clusterState{namespace: namespace, inventory: &locate.Inventory{}, namespaces: map[string]namespaceFacts{}}
 	locate.Together(
 		func() { s.getNamespaces(ctx, c, []string{namespace}) },
 		func() { _ = s.readClaims(ctx, c) },
@@ -86,7 +86,7 @@ func readVolumesOfDeletedClaims(ctx context.Context, c *connection, namespace st
 // needEarlyRetain returns those of the volumes that should get Retain before the cluster is read.
 func needEarlyRetain(volumes []*volume) []*volume {
 	// A Terminating PV can disappear at any moment. It has to be recreated as soon as possible, and
-	// that takes the complete snapshot.
+	// that takes the complete cluster state.
 	if slices.ContainsFunc(volumes, func(v *volume) bool { return v.pv.DeletionTimestamp != nil }) {
 		return nil
 	}

@@ -40,7 +40,7 @@ type entry struct {
 }
 
 // entries returns an entry for each volume, with the most urgent first.
-func (s *snapshot) entries(volumes []*volume) []entry {
+func (s *clusterState) entries(volumes []*volume) []entry {
 	entries := make([]entry, len(volumes))
 	for i, v := range volumes {
 		entries[i] = s.newEntry(v)
@@ -50,7 +50,7 @@ func (s *snapshot) entries(volumes []*volume) []entry {
 }
 
 // newEntry describes one volume.
-func (s *snapshot) newEntry(v *volume) entry {
+func (s *clusterState) newEntry(v *volume) entry {
 	deletion := v.deletion(s.now)
 	e := entry{
 		Namespace:      v.claimKey.Namespace,
@@ -109,7 +109,7 @@ func compareUrgency(a, b entry) int {
 }
 
 // stateCell returns the cell of the column STATE.
-func (s *snapshot) stateCell(v *volume) string {
+func (s *clusterState) stateCell(v *volume) string {
 	claim := s.claims[v.claimKey]
 	switch {
 	case v.state == terminating:

@@ -142,7 +142,7 @@ func (v *volume) afterPodExit() retention.PodExit {
 
 // rebinds says whether a matching claim with the old name gets the volume without a command. It
 // returns yes, no or unknown.
-func (s *snapshot) rebinds(v *volume) string {
+func (s *clusterState) rebinds(v *volume) string {
 	isAnotherReserved := slices.ContainsFunc(s.byClaim[v.claimKey], func(other *volume) bool {
 		return other != v && other.state == reserved
 	})
@@ -174,7 +174,7 @@ func (s *snapshot) rebinds(v *volume) string {
 
 // rebindFacts returns what the sidecar would see when it decides whether to rebind the volume. If
 // the claim is gone or deleted, it assumes a new claim that fits. The volume must have a class.
-func (s *snapshot) rebindFacts(v *volume) rebind.Facts {
+func (s *clusterState) rebindFacts(v *volume) rebind.Facts {
 	claim := s.claims[v.claimKey]
 	if claim == nil || s.isDeleted(claim) {
 		claim = undo.ClaimFor(v.pv, v.claimKey.Name)

@@ -101,7 +101,7 @@ type listReport struct {
 }
 
 // list returns the report about the driver with the given name, or about all drivers for "".
-func (s *snapshot) list(driverName string) listReport {
+func (s *clusterState) list(driverName string) listReport {
 	volumes := s.findVolumes((*volume).lacksClaim)
 	unclaimed := s.unclaimedVolumes()
 	if driverName != "" {
@@ -129,7 +129,7 @@ func (s *snapshot) list(driverName string) listReport {
 }
 
 // listNotes returns the notes about the listed volumes, and about what the list may lack.
-func (s *snapshot) listNotes(volumes []*volume, driverName string) []string {
+func (s *clusterState) listNotes(volumes []*volume, driverName string) []string {
 	var notes []string
 	for _, v := range volumes {
 		notes = appendNew(notes, v.nodeLossNote(), v.sidecarNote())

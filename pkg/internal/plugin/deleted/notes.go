@@ -24,7 +24,7 @@ const ifRecreatedEarlier = "If an earlier undelete has printed its manifest, cre
 // brokenPVNotes returns a note for each claim in the namespace ("" for all) whose PV is missing or
 // Terminating, because the list of deleted claims doesn't show those. A missing PV isn't noted for
 // the claims in alreadyReported.
-func (s *snapshot) brokenPVNotes(namespace string, alreadyReported ...string) []string {
+func (s *clusterState) brokenPVNotes(namespace string, alreadyReported ...string) []string {
 	var notes []string
 	for key, claim := range s.claims {
 		if namespace != "" && key.Namespace != namespace {
@@ -48,7 +48,7 @@ func (s *snapshot) brokenPVNotes(namespace string, alreadyReported ...string) []
 }
 
 // lacksPV reports whether the claim names a PV that doesn't exist. It is false for nil.
-func (s *snapshot) lacksPV(claim *corev1.PersistentVolumeClaim) bool {
+func (s *clusterState) lacksPV(claim *corev1.PersistentVolumeClaim) bool {
 	if claim == nil || claim.Spec.VolumeName == "" || s.volumeOf(claim) != nil {
 		return false
 	}

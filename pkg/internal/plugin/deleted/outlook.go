@@ -11,7 +11,7 @@ import (
 // This file decides what is left for the user to do. advice.go puts that into words.
 
 // plansToFinish returns the plans for which the advice should say how to get the volume back into use.
-func (a adviser) plansToFinish(s *snapshot) []plan {
+func (a adviser) plansToFinish(s *clusterState) []plan {
 	var plans []plan
 	for _, res := range a.results {
 		p := res.plan

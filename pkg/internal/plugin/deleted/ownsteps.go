@@ -65,7 +65,7 @@ func (a adviser) setSteps(isInDanger bool) {
 // limitedTo returns an adviser for some of the results, as if the command had named only their claims.
 func (a adviser) limitedTo(results []*result) adviser {
 	a.results = results
-	a.rescue = a.rescue.newRescue(a.request.Namespace, a.plansToFinish(a.rescue.snapshot))
+	a.rescue = a.rescue.newRescue(a.request.Namespace, a.plansToFinish(a.rescue.clusterState))
 	return a
 }
 

@@ -112,7 +112,7 @@ func undeleteAll(tb testing.TB, accident change) func() []byte {
 	return func() []byte {
 		w.reindex()
 		w.workloadsByNamespace["team"] = listed
-		u := o.newUndeleter(&w.snapshot, c)
+		u := o.newUndeleter(&w.clusterState, c)
 		results := u.serveAll(tb.Context(), u.requestsForAll(o.flags), nil)
 		u.dryRun = dryRunNone
 		text, err := json.Marshal(u.reportOn(tb.Context(), results, adviser{request: o.flags}))

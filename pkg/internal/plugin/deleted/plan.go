@@ -66,7 +66,7 @@ const (
 
 // decide returns what to do for the request, or why it is refused. Even after a refusal, the plan
 // has its volume and target, unless no volume could be chosen.
-func (s *snapshot) decide(r request) (plan, error) {
+func (s *clusterState) decide(r request) (plan, error) {
 	v, err := s.choose(r)
 	if err != nil {
 		return plan{request: r}, err
@@ -106,7 +106,7 @@ func (p plan) isBackFromRestart() bool {
 }
 
 // planWrite completes the plan for a volume that can go to its target.
-func (s *snapshot) planWrite(p plan) (plan, error) {
+func (s *clusterState) planWrite(p plan) (plan, error) {
 	// If the StatefulSet is scaled up again, the claim survives, and a reservation would leave it Lost.
 	if p.situation == claimScaledDown {
 		p.retainOnlyReason = errScaledDown
@@ -159,7 +159,7 @@ func (p plan) checkRestartable(now time.Time) error {
 }
 
 // checkVolume returns an error if the volume needs no rescue, or if it is too late for one.
-func (s *snapshot) checkVolume(p plan) error {
+func (s *clusterState) checkVolume(p plan) error {
 	switch {
 	case p.state == inUse:
 		return s.checkVolumeInUse(p)
@@ -182,7 +182,7 @@ func (s *snapshot) checkVolume(p plan) error {
 
 // checkVolumeInUse returns an error that wraps errBound, unless an earlier run has bound the volume
 // to the target, so that this run only repeats it.
-func (s *snapshot) checkVolumeInUse(p plan) error {
+func (s *clusterState) checkVolumeInUse(p plan) error {
 	isRepeat := p.bindsClaim() && p.receipt().To == p.target.Name
 	hasNoEarlierVolume := p.receipt().From == "" && len(s.relatedVolumes(p.request)) == 1
 	switch {
@@ -217,7 +217,7 @@ func (p plan) checkNode() error {
 }
 
 // checkTarget returns an error if an existing claim keeps the volume from going to the target.
-func (s *snapshot) checkTarget(p plan) error {
+func (s *clusterState) checkTarget(p plan) error {
 	if p.deletedClaim != nil {
 		return p.checkDeletedClaim()
 	}
@@ -272,7 +272,7 @@ func checkNoOtherReservation(pvs []*corev1.PersistentVolume, pvName string, clai
 
 // namespaceRisk says who could get the data if the namespace may belong to another tenant. It
 // returns "" if the namespace is the one in which the claim was deleted.
-func (s *snapshot) namespaceRisk(v *volume) string {
+func (s *clusterState) namespaceRisk(v *volume) string {
 	name := v.claimKey.Namespace
 	namespace := s.namespaces[name]
 	switch {

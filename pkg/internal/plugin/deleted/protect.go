@@ -15,7 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
-// This file has the first writes after the snapshot is read, which keep the data from being erased
+// This file has the first writes after the cluster state is read, which keep the data from being erased
 // when a pod stops.
 
 // terminatingPV is a volume whose PV has to be recreated, and the request that asks for it.
@@ -29,7 +29,7 @@ type terminatingPV struct {
 // request. Errors of setting Retain are left to attempt, which tries again.
 func (u *undeleter) protect(ctx context.Context, requests []request, conflicts map[request]error) map[request]error {
 	// A Terminating PV can disappear at any moment, so this map keeps each one even if a later
-	// snapshot lacks it.
+	// cluster state lacks it.
 	pending := map[string]terminatingPV{}
 	for _, r := range requests {
 		u.collectTerminatingPVs(r, pending)
@@ -54,7 +54,7 @@ func (u *undeleter) protect(ctx context.Context, requests []request, conflicts m
 		return failures
 	}
 
-	// The reservations that follow need a snapshot with the new PVs.
+	// The reservations that follow need a cluster state with the new PVs.
 	if err := u.readAgain(ctx); err != nil {
 		for _, pv := range pending {
 			if failures[pv.request] == nil {
@@ -66,7 +66,7 @@ func (u *undeleter) protect(ctx context.Context, requests []request, conflicts m
 }
 
 // collectTerminatingPVs adds the PVs that the request should recreate to the map, by name.
-func (s *snapshot) collectTerminatingPVs(r request, into map[string]terminatingPV) {
+func (s *clusterState) collectTerminatingPVs(r request, into map[string]terminatingPV) {
 	for _, v := range s.relatedVolumes(r) {
 		if r.recreates(v) && !v.mustStayUnchanged() {
 			into[v.pv.Name] = terminatingPV{volume: v, request: r}
@@ -76,7 +76,7 @@ func (s *snapshot) collectTerminatingPVs(r request, into map[string]terminatingP
 
 // volumesNeedingRetain returns the volumes of the requested name that must get Retain before their
 // pods stop, or before their PV is recreated. It leaves out those that the write would harm.
-func (s *snapshot) volumesNeedingRetain(r request) []*volume {
+func (s *clusterState) volumesNeedingRetain(r request) []*volume {
 	return lists.Filter(s.relatedVolumes(r), func(v *volume) bool {
 		isAtRisk := s.isEndangered(v) || r.recreates(v)
 		return isAtRisk && !guard.Retains(v.pv) && !s.isReverted(v) && !v.mustStayUnchanged()

@@ -79,7 +79,7 @@ func TestTerminatingPVIsRecreatedAfterAConflict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			// The first write must be the one that follows the snapshot.
+			// The first write must be the one that follows the cluster state.
 			noEarlyRetain := failingBetween(listOfClaims, 1, 1)
 			s := serve(t, all(held, tc.world), noEarlyRetain, preceding("patch persistentvolumes old-data", 1, func(s *simulation) {
 				edit(s, s.pv("old-data"), func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"tier": "gold"} })()

@@ -24,22 +24,22 @@ import (
 	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// This file reads a snapshot from the API server.
+// This file reads a cluster state from the API server.
 
 // pvLister returns all PVs of the cluster.
 type pvLister func(context.Context, *connection) ([]*corev1.PersistentVolume, error)
 
-// read returns a snapshot for the claims of the namespace ("" for all). It fails if the claims, PVs
+// read returns a cluster state for the claims of the namespace ("" for all). It fails if the claims, PVs
 // or StorageClasses can't be listed. All other objects are optional.
-func read(ctx context.Context, c *connection, callerOptions *options.Options, namespace string) (*snapshot, error) {
+func read(ctx context.Context, c *connection, callerOptions *options.Options, namespace string) (*clusterState, error) {
 	return readWith(ctx, c, callerOptions, namespace, listPVs)
 }
 
 // readWith is like read, but gets the PVs from the given function.
 func readWith(
 	ctx context.Context, c *connection, callerOptions *options.Options, namespace string, getPVs pvLister,
-) (*snapshot, error) {
-	s := &snapshot{
+) (*clusterState, error) {
+	s := &clusterState{
 		callerOptions:        callerOptions,
 		namespace:            namespace,
 		workloadsByNamespace: map[string]workloads{},
@@ -69,7 +69,7 @@ func readWith(
 
 // readInventory reads the StorageClasses, and looks for the sidecars. It runs the other reads at the
 // same time.
-func (s *snapshot) readInventory(ctx context.Context, c *connection, alongside ...func()) {
+func (s *clusterState) readInventory(ctx context.Context, c *connection, alongside ...func()) {
 	// A flag of the command must not override the sidecar's flag, because the command could then
 	// promise a delete delay that nobody enforces.
 	noFlags := options.New(options.Environment{})
@@ -96,14 +96,14 @@ func readPV(ctx context.Context, c *connection, name string) (*corev1.Persistent
 	return firstOrNil(found), err
 }
 
-func (s *snapshot) readClaims(ctx context.Context, c *connection) error {
+func (s *clusterState) readClaims(ctx context.Context, c *connection) error {
 	s.claims = map[types.NamespacedName]*corev1.PersistentVolumeClaim{}
 	store := func(claim *corev1.PersistentVolumeClaim) { s.claims[keyOf(claim)] = claim }
 	list := c.CoreV1().PersistentVolumeClaims(s.namespace).List
 	return locate.Each(ctx, locate.Query{Resource: "persistentvolumeclaims"}, list, store)
 }
 
-func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
+func (s *clusterState) readAttachments(ctx context.Context, c *connection) error {
 	s.attachments = map[string][]*storagev1.VolumeAttachment{}
 	store := func(attachment *storagev1.VolumeAttachment) {
 		pvName := ptr.Deref(attachment.Spec.Source.PersistentVolumeName, "")
@@ -115,7 +115,7 @@ func (s *snapshot) readAttachments(ctx context.Context, c *connection) error {
 
 // readNodes lists the nodes if a volume may be local to one. It ignores an error, which must not
 // hold up a rescue.
-func (s *snapshot) readNodes(ctx context.Context, c *connection) {
+func (s *clusterState) readNodes(ctx context.Context, c *connection) {
 	needsNodes := slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool {
 		return s.covers(pv) && undo.MayBeLocal(pv)
 	})
@@ -129,7 +129,7 @@ func (s *snapshot) readNodes(ctx context.Context, c *connection) {
 
 // contradictsClaims reports whether the PV's phase disagrees with the listed claims. Its claim may
 // then have been created or removed after they were listed.
-func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
+func (s *clusterState) contradictsClaims(pv *corev1.PersistentVolume) bool {
 	if !s.covers(pv) {
 		return false
 	}
@@ -138,7 +138,7 @@ func (s *snapshot) contradictsClaims(pv *corev1.PersistentVolume) bool {
 }
 
 // readNamespaces reads the namespaces in which the volumes have their claims.
-func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
+func (s *clusterState) readNamespaces(ctx context.Context, c *connection) {
 	wanted := sets.New[string]()
 	for _, pv := range s.pvs {
 		if s.covers(pv) {
@@ -165,7 +165,7 @@ func (s *snapshot) readNamespaces(ctx context.Context, c *connection) {
 }
 
 // getNamespaces reads each namespace with a request of its own.
-func (s *snapshot) getNamespaces(ctx context.Context, c *connection, names []string) {
+func (s *clusterState) getNamespaces(ctx context.Context, c *connection, names []string) {
 	client := c.CoreV1().Namespaces()
 	var mu sync.Mutex
 	c.inParallel(ctx, len(names), func(i int) {
@@ -181,12 +181,12 @@ func (s *snapshot) getNamespaces(ctx context.Context, c *connection, names []str
 	})
 }
 
-func (s *snapshot) storeNamespace(namespace *corev1.Namespace) {
+func (s *clusterState) storeNamespace(namespace *corev1.Namespace) {
 	s.namespaces[namespace.Name] = s.namespaceFactsOf(namespace)
 }
 
 // namespaceFactsOf returns the facts about a namespace. Pass nil for one that doesn't exist.
-func (s *snapshot) namespaceFactsOf(namespace *corev1.Namespace) namespaceFacts {
+func (s *clusterState) namespaceFactsOf(namespace *corev1.Namespace) namespaceFacts {
 	if namespace != nil && namespace.DeletionTimestamp == nil {
 		return namespaceFacts{created: namespace.CreationTimestamp.Time}
 	}
@@ -199,8 +199,8 @@ func (s *snapshot) namespaceFactsOf(namespace *corev1.Namespace) namespaceFacts 
 	return facts
 }
 
-// readWorkloads lists the pods and StatefulSets of the namespace, unless the snapshot has them.
-func (s *snapshot) readWorkloads(ctx context.Context, c *connection, namespace string) {
+// readWorkloads lists the pods and StatefulSets of the namespace, unless the cluster state has them.
+func (s *clusterState) readWorkloads(ctx context.Context, c *connection, namespace string) {
 	if _, found := s.workloadsByNamespace[namespace]; found {
 		return
 	}

@@ -105,7 +105,7 @@ func (v *volume) isRescued() bool { return v.state == inUse && v.receipt().From 
 // needsNewReceipt reports whether a reserved volume's receipt fails to record a doubt, or records one
 // that has ended. A deadline stays even if it doesn't show that the data is safe, because the PV may
 // only have been restored from a backup.
-func (s *snapshot) needsNewReceipt(p plan) bool {
+func (s *clusterState) needsNewReceipt(p plan) bool {
 	if p.safety.until.IsZero() {
 		// A later run that can see the sidecar may have no doubt about a manual reservation.
 		return p.receipt().From == "" && s.inventory.Err() == nil

@@ -13,19 +13,19 @@ import (
 )
 
 // While undelete waits or restarts, it must see changes without listing the whole cluster again.
-// This file brings only the relevant parts of the snapshot up to date.
+// This file brings only the relevant parts of the cluster state up to date.
 
-// refresh replaces the snapshot with one that has the current claims and workloads of the requests.
-// It rereads the named PVs, and those whose claim has changed. After an error, the snapshot
+// refresh replaces the cluster state with one that has the current claims and workloads of the requests.
+// It rereads the named PVs, and those whose claim has changed. After an error, the cluster state
 // stays usable.
 func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames sets.Set[string]) error {
 	for {
-		before := u.snapshot
+		before := u.clusterState
 		after, err := before.reread(ctx, u.client, requests, pvNames)
 		if err != nil {
 			return err
 		}
-		u.snapshot = after
+		u.clusterState = after
 
 		// The claims were read both before and after the pods and PVs. If a claim was replaced in
 		// between, a pod could belong to either version, and the wrong pod could be deleted. So the
@@ -39,7 +39,7 @@ func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames set
 			pvNames.Insert(v.pv.Name)
 		}
 
-		// Only a complete read finds a PV that the snapshot doesn't know yet.
+		// Only a complete read finds a PV that the cluster state doesn't know yet.
 		if slices.ContainsFunc(changed, after.claimHasUnknownVolume) {
 			if err := u.readAgain(ctx); err != nil {
 				return err
@@ -49,8 +49,8 @@ func (u *undeleter) refresh(ctx context.Context, requests []request, pvNames set
 }
 
 // volumesWithChangedClaim returns the volumes of the requests whose claim was created, removed,
-// replaced or bound between the two snapshots.
-func volumesWithChangedClaim(before, after *snapshot, requests []request) []*volume {
+// replaced or bound between the two cluster states.
+func volumesWithChangedClaim(before, after *clusterState, requests []request) []*volume {
 	var changed []*volume
 	for _, r := range requests {
 		for _, v := range before.relatedVolumes(r) {
@@ -71,17 +71,17 @@ func isSameBinding(a, b *corev1.PersistentVolumeClaim) bool {
 }
 
 // claimHasUnknownVolume reports whether the claim with the name in v's claimRef names a volume that
-// the snapshot lacks.
-func (s *snapshot) claimHasUnknownVolume(v *volume) bool {
+// the cluster state lacks.
+func (s *clusterState) claimHasUnknownVolume(v *volume) bool {
 	claim := s.claims[v.claimKey]
 	return claim != nil && claim.Spec.VolumeName != "" && s.volumeOf(claim) == nil
 }
 
-// reread returns a copy of the snapshot with the current workloads of the requests, the current
+// reread returns a copy of the cluster state with the current workloads of the requests, the current
 // versions of the named PVs, and the current namespaces and claims. It reads them in that order.
-func (s *snapshot) reread(
+func (s *clusterState) reread(
 	ctx context.Context, c *connection, requests []request, pvNames sets.Set[string],
-) (*snapshot, error) {
+) (*clusterState, error) {
 	next := *s
 	next.workloadsByNamespace = map[string]workloads{}
 	for _, r := range requests {
@@ -94,7 +94,7 @@ func (s *snapshot) reread(
 	}
 	next.pvs = without(s.pvs, func(pv *corev1.PersistentVolume) bool { return pvNames.Has(pv.Name) })
 	for _, pv := range current {
-		// A PV that was recreated for a driver that the snapshot lacks counts as gone.
+		// A PV that was recreated for a driver that the cluster state lacks counts as gone.
 		if pv != nil && s.drivers[locate.VolumeDriver(pv)] != nil {
 			next.pvs = append(next.pvs, pv)
 		}
@@ -120,7 +120,7 @@ func readPVs(ctx context.Context, c *connection, names []string) ([]*corev1.Pers
 
 // transientReadError returns the error of an optional read that may succeed the next time, or nil.
 // A Forbidden read doesn't count: the rule unreadableObjectCause decides whether it matters.
-func (s *snapshot) transientReadError() error {
+func (s *clusterState) transientReadError() error {
 	w := s.workloadsByNamespace[s.namespace]
 	for _, err := range []error{w.podsErr, w.statefulSetsErr, s.namespaces[s.namespace].err} {
 		if err != nil && !apierrors.IsForbidden(err) {
@@ -131,7 +131,7 @@ func (s *snapshot) transientReadError() error {
 }
 
 // volumeNames returns the names of the PVs that the requests are about.
-func (s *snapshot) volumeNames(requests ...request) sets.Set[string] {
+func (s *clusterState) volumeNames(requests ...request) sets.Set[string] {
 	names := sets.New[string]()
 	for _, r := range requests {
 		for _, v := range s.relatedVolumes(r) {

@@ -12,7 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
-// refreshed reads a snapshot, refreshes it a second later for the claim "data", and describes it.
+// refreshed reads a cluster state, refreshes it a second later for the claim "data", and describes it.
 func (s *served) refreshed() (description string) {
 	s.t.Helper()
 	command := s.command("undelete data -n team").(*undeleteCommand)

@@ -95,7 +95,7 @@ func (u *undeleter) finishRepairs(ctx context.Context, results []*result) {
 	}
 }
 
-// awaitBinding returns nil once the claim is Bound, or once a new snapshot shows that it is deleted.
+// awaitBinding returns nil once the claim is Bound, or once a new cluster state shows that it is deleted.
 func (u *undeleter) awaitBinding(ctx context.Context, p plan) error {
 	w := bindingWait{undeleter: u, plan: p, mayBecomeLost: u.recreated.Has(p.pv.Name)}
 	var readErr error
@@ -139,7 +139,7 @@ func (w *bindingWait) poll(ctx context.Context) (done bool, err error) {
 
 	switch r := w.plan.request; {
 	case !r.isRepairOf(v):
-		// The claim seems to be deleted, and the caller needs a snapshot that shows that too.
+		// The claim seems to be deleted, and the caller needs a cluster state that shows that too.
 		err := u.readAgain(ctx)
 		return !r.isRepairOf(u.volumeByName(w.plan.pv.Name)), err
 	case v.pv.DeletionTimestamp != nil:
@@ -158,7 +158,7 @@ func (w *bindingWait) poll(ctx context.Context) (done bool, err error) {
 }
 
 // rereadVolume returns the current state of the volume, or nil if its PV is gone or has another name
-// in its claimRef. It reads only two objects instead of a snapshot, because somebody may have
+// in its claimRef. It reads only two objects instead of a cluster state, because somebody may have
 // deleted all PVs of the cluster.
 func (u *undeleter) rereadVolume(ctx context.Context, v *volume) (*volume, error) {
 	pv, err := readPV(ctx, u.client, v.pv.Name)

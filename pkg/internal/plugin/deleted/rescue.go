@@ -17,7 +17,7 @@ import (
 // because a pod can have several claims. --restart decides its steps from this view, and plain
 // undelete its advice. Its methods do no I/O.
 type rescue struct {
-	*snapshot
+	*clusterState
 	// workloads are the pods and StatefulSets of the namespace.
 	workloads workloads
 	plans     []plan
@@ -25,8 +25,8 @@ type rescue struct {
 	named sets.Set[string]
 }
 
-func (s *snapshot) newRescue(namespace string, plans []plan) *rescue {
-	r := &rescue{snapshot: s, workloads: s.workloadsByNamespace[namespace], plans: plans, named: sets.New[string]()}
+func (s *clusterState) newRescue(namespace string, plans []plan) *rescue {
+	r := &rescue{clusterState: s, workloads: s.workloadsByNamespace[namespace], plans: plans, named: sets.New[string]()}
 	for _, p := range plans {
 		if p.restartErr == nil {
 			r.named.Insert(p.target.Name)

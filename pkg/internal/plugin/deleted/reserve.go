@@ -180,7 +180,7 @@ func (u *undeleter) awaitBinder(ctx context.Context, requests []request, results
 
 // updateWaiting gives a current plan to each result whose reservation the binder has seen, and
 // returns the other results.
-func (s *snapshot) updateWaiting(waiting []*result) (stillWaiting []*result) {
+func (s *clusterState) updateWaiting(waiting []*result) (stillWaiting []*result) {
 	for _, res := range waiting {
 		v := s.volumeByName(res.Volume)
 		if v == nil || !v.isSeenByBinder() {

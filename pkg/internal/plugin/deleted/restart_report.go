@@ -71,7 +71,7 @@ func (e restartResult) resultOf(p plan, retained sets.Set[string]) *result {
 }
 
 // remainingDoubt returns why the plan's data may be gone after a restart, or "".
-func (s *snapshot) remainingDoubt(p plan) string {
+func (s *clusterState) remainingDoubt(p plan) string {
 	// The deadline in the receipt may well have passed before a claim was bound, and a dry run hasn't
 	// set the Retain that would keep an attached volume.
 	if p.state == inUse || (s.isEndangered(p.volume) && p.isDetachCertainlyAwaited()) {
@@ -118,7 +118,7 @@ func (e restartResult) outcomeOf(p plan) (string, error) {
 
 // interimVolumeNote says where the data is that was written to a recreated claim before the restart
 // replaced it. It returns "" if there is no such volume.
-func (s *snapshot) interimVolumeNote(p plan) string {
+func (s *clusterState) interimVolumeNote(p plan) string {
 	if p.volume == nil || p.lastRestart() == nil {
 		return ""
 	}

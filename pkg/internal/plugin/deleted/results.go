@@ -63,7 +63,7 @@ const (
 
 // newResult returns a result with the facts about the plan's volume, if it has one. The outcome is
 // outcomeFailed until the caller changes it.
-func (s *snapshot) newResult(p plan) *result {
+func (s *clusterState) newResult(p plan) *result {
 	res := &result{
 		Namespace: p.request.Namespace,
 		Claim:     p.request.Claim,
@@ -115,7 +115,7 @@ func (r *result) lacksVolume() bool {
 
 // describeRelated adds to the result what the user must know about all volumes of the requested
 // name. retained names the PVs on which the command has set Retain.
-func (s *snapshot) describeRelated(res *result, r request, retained sets.Set[string]) {
+func (s *clusterState) describeRelated(res *result, r request, retained sets.Set[string]) {
 	var others []*volume
 	for _, v := range s.relatedVolumes(r) {
 		if v.pv.Name != res.Volume && v.lacksClaim() {
@@ -198,7 +198,7 @@ func (v *volume) renameNote() string {
 
 // otherChoiceNote says how to get another volume if the requested claim already has one. It returns
 // "" otherwise.
-func (s *snapshot) otherChoiceNote(res *result, r request) string {
+func (s *clusterState) otherChoiceNote(res *result, r request) string {
 	if r.restart || r.asClaim != "" {
 		return ""
 	}

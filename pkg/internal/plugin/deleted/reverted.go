@@ -16,7 +16,7 @@ import (
 // which is then the only way to keep the volume.
 
 // isReverted reports whether the volume lacks Retain although this command has written it.
-func (s *snapshot) isReverted(v *volume) bool {
+func (s *clusterState) isReverted(v *volume) bool {
 	return s.reverted.Has(v.pv.Name) && !guard.Retains(v.pv)
 }
 
@@ -40,7 +40,7 @@ func revertedWarning(v *volume) string {
 }
 
 // reportReverted makes the result a failure if a volume of the requested name has lost Retain.
-func (s *snapshot) reportReverted(res *result, r request) {
+func (s *clusterState) reportReverted(res *result, r request) {
 	for _, v := range lists.Filter(s.relatedVolumes(r), s.isReverted) {
 		isChosen := v.pv.Name == res.Volume
 		isReservedOrBound := res.Outcome == outcomeReserved || res.Outcome == outcomeBound

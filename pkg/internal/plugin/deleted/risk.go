@@ -17,7 +17,7 @@ import (
 
 // isEndangered reports whether only a pod keeps the volume from being erased, and Retain would
 // still come in time.
-func (s *snapshot) isEndangered(v *volume) bool {
+func (s *clusterState) isEndangered(v *volume) bool {
 	if guard.Retains(v.pv) {
 		return false
 	}
@@ -29,7 +29,7 @@ func (s *snapshot) isEndangered(v *volume) bool {
 
 // mayBeEndangered reports whether the volume would be urgent if it were attached, and the
 // VolumeAttachments can't be read.
-func (s *snapshot) mayBeEndangered(v *volume) bool {
+func (s *clusterState) mayBeEndangered(v *volume) bool {
 	if v.mayBeTerminatingButIntact() {
 		return true
 	}

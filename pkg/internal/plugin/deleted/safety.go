@@ -31,7 +31,7 @@ func noCountdown(now time.Time) safety {
 	return safety{until: now.Add(time.Hour), doubt: "it was last checked more than an hour ago"}
 }
 
-// safetyAt returns the safety of the volume in a snapshot that was read at the given time.
+// safetyAt returns the safety of the volume in a cluster state that was read at the given time.
 func (v *volume) safetyAt(now time.Time) safety {
 	if doubt := v.lastingDoubt(now); doubt != "" {
 		return safety{doubt: doubt}
@@ -99,7 +99,7 @@ func (v *volume) countdownStoppedAt(now time.Time) time.Time {
 }
 
 // safetyOf returns the volume's safety for a plan. It has a deadline only if the data is safe now.
-func (s *snapshot) safetyOf(v *volume) safety {
+func (s *clusterState) safetyOf(v *volume) safety {
 	if doubt := s.doubtAbout(v); doubt != "" {
 		return safety{doubt: doubt}
 	}

@@ -23,7 +23,7 @@ import (
 )
 
 // served is a simulation that the commands read through their real client. Unlike the other tests,
-// it hands them no snapshot, so they know only what they have read. Its clock begins at noon, and
+// it hands them no cluster state, so they know only what they have read. Its clock begins at noon, and
 // the commands' own clock is two days ahead.
 type served struct {
 	*simulation
@@ -186,8 +186,8 @@ func (s *served) command(commandLine string) query.Command {
 	return command
 }
 
-// read returns a read-only connection, and a snapshot of the namespace team.
-func (s *served) read(ctx context.Context, o *options.Options) (*connection, *snapshot) {
+// read returns a read-only connection, and a cluster state of the namespace team.
+func (s *served) read(ctx context.Context, o *options.Options) (*connection, *clusterState) {
 	s.t.Helper()
 	c, err := connect(ctx, o, readOnly)
 	s.check(err)

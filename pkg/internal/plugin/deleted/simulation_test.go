@@ -141,7 +141,7 @@ func (s *simulation) newUndeleter(o *undeleteCommand) *undeleter {
 	}
 	w.readNamespaces(s.t.Context(), c)
 	w.reindex()
-	u := o.newUndeleter(&w.snapshot, c)
+	u := o.newUndeleter(&w.clusterState, c)
 	u.holdSignals = func(context.Context) func() { return func() {} } // Signals don't work in simulated time.
 	return u
 }

@@ -37,7 +37,7 @@ const (
 )
 
 // newPlan returns a plan with the facts about the volume and its target. It decides nothing.
-func (s *snapshot) newPlan(v *volume, r request) plan {
+func (s *clusterState) newPlan(v *volume, r request) plan {
 	target := types.NamespacedName{
 		Namespace: v.claimKey.Namespace,
 		Name:      cmp.Or(r.asClaim, r.Claim, v.claimKey.Name),
@@ -58,7 +58,7 @@ func (s *snapshot) newPlan(v *volume, r request) plan {
 }
 
 // situationOf returns how the volume relates to the claim with the target's name, which may be nil.
-func (s *snapshot) situationOf(v *volume, claim *corev1.PersistentVolumeClaim) situation {
+func (s *clusterState) situationOf(v *volume, claim *corev1.PersistentVolumeClaim) situation {
 	switch {
 	case v.isTerminatingButIntact():
 		return volumeTerminating

@@ -81,7 +81,7 @@ var (
 )
 
 // rescueFor returns the view with a plan for each request, in the same order.
-func (s *snapshot) rescueFor(input restartInput) *rescue {
+func (s *clusterState) rescueFor(input restartInput) *rescue {
 	conflicts := s.conflicts(input.requests)
 	plans := make([]plan, len(input.requests))
 	for i, r := range input.requests {
@@ -94,7 +94,7 @@ func (s *snapshot) rescueFor(input restartInput) *rescue {
 
 // checkUID returns an error if the command wasn't meant for the plan's claim: either --if-uid
 // doesn't match it, or it was created after the run began.
-func (s *snapshot) checkUID(input restartInput, p plan) error {
+func (s *clusterState) checkUID(input restartInput, p plan) error {
 	uid := p.oldClaimUID()
 	if p.situation == noVolume {
 		// The plan has no claim, so the claim with the requested name is checked.

@@ -22,7 +22,7 @@ import (
 // successor, looks like. recreate.go sends the requests.
 
 // checkRecreatable returns why the volume's Terminating PV must not be recreated, or nil.
-func (s *snapshot) checkRecreatable(v *volume, r request) error {
+func (s *clusterState) checkRecreatable(v *volume, r request) error {
 	// Rebinding compares the ages of the PV and the namespace, so it would take the new PV for a
 	// volume of the namespace's current tenant. That is harmless if a claim of that tenant has the
 	// volume already, or if the namespace is missing, because the next one is newer than the new PV.

@@ -48,9 +48,9 @@ func wasProvisioned(pv *corev1.PersistentVolume) bool {
 	return metav1.HasAnnotation(pv.ObjectMeta, wellknown.AnnProvisionedBy)
 }
 
-// unclaimedVolumes returns the unclaimed volumes that may belong to the snapshot's namespace,
+// unclaimedVolumes returns the unclaimed volumes that may belong to the cluster state's namespace,
 // sorted by name. It includes Terminating PVs, because Retain can still save them.
-func (s *snapshot) unclaimedVolumes() []unclaimedVolume {
+func (s *clusterState) unclaimedVolumes() []unclaimedVolume {
 	var found []unclaimedVolume
 	for _, pv := range lists.Filter(s.pvs, hasLostClaimRef) {
 		// Some drivers record the claim's namespace in the volume's attributes.
@@ -80,7 +80,7 @@ const dataIsGone = "the data is gone, unless you have a backup or the storage sy
 
 // noVolumeText ends a message that says that no volume was found. It says that the data is gone
 // only if no unclaimed volume can have it.
-func (s *snapshot) noVolumeText() string {
+func (s *clusterState) noVolumeText() string {
 	if len(s.unclaimedVolumes()) > 0 {
 		return "its data may be on one of the PersistentVolumes without a claimRef"
 	}

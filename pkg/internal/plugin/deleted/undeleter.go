@@ -20,8 +20,8 @@ import (
 // undeleter carries out plans, and remembers what its writes have done. Both plain undelete and
 // --restart use it.
 type undeleter struct {
-	// snapshot is replaced whenever the cluster is read again.
-	*snapshot
+	// clusterState is replaced whenever the cluster is read again.
+	*clusterState
 	client *connection
 	dryRun dryRun
 	// progress prints a line to stderr immediately, before the report.
@@ -37,21 +37,21 @@ type undeleter struct {
 	hasLeftPVMissing bool
 }
 
-func (o *undeleteCommand) newUndeleter(s *snapshot, c *connection) *undeleter {
+func (o *undeleteCommand) newUndeleter(s *clusterState, c *connection) *undeleter {
 	s.reverted = sets.New[string]()
 	s.doubts = map[string]string{}
 	return &undeleter{
-		snapshot:    s,
-		client:      c,
-		dryRun:      o.dryRun,
-		progress:    func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) },
-		holdSignals: holdSignals,
-		retained:    sets.New[string](),
-		recreated:   sets.New[string](),
+		clusterState: s,
+		client:       c,
+		dryRun:       o.dryRun,
+		progress:     func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) },
+		holdSignals:  holdSignals,
+		retained:     sets.New[string](),
+		recreated:    sets.New[string](),
 	}
 }
 
-// readAgain replaces the snapshot with a complete new one. After an error, the old snapshot stays.
+// readAgain replaces the cluster state with a complete new one. After an error, the old cluster state stays.
 func (u *undeleter) readAgain(ctx context.Context) error {
 	s, err := read(ctx, u.client, u.callerOptions, u.namespace)
 	if err != nil {
@@ -59,12 +59,12 @@ func (u *undeleter) readAgain(ctx context.Context) error {
 	}
 	s.reverted = u.reverted
 	s.doubts = u.doubts
-	u.snapshot = s
+	u.clusterState = s
 	return nil
 }
 
 // retryOnConflict calls attempt. If that fails because a PV has changed since it was read,
-// retryOnConflict reads a new snapshot and repeats the call.
+// retryOnConflict reads a new cluster state and repeats the call.
 func (u *undeleter) retryOnConflict(ctx context.Context, attempt func() error) error {
 	const maxAttempts = 5
 	for n := 1; ; n++ {

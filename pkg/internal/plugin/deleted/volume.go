@@ -62,7 +62,7 @@ const (
 )
 
 // newVolume describes a PV. claim is the claim with the name in its claimRef, or nil.
-func (s *snapshot) newVolume(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim, d *driver) *volume {
+func (s *clusterState) newVolume(pv *corev1.PersistentVolume, claim *corev1.PersistentVolumeClaim, d *driver) *volume {
 	v := &volume{
 		pv:             pv,
 		claimKey:       guard.ClaimOf(pv),

@@ -185,7 +185,7 @@ func (w workloads) earlierReplicas(replica *corev1.Pod) []*corev1.Pod {
 
 // isEphemeral reports whether the claim belongs to a generic ephemeral volume. Only a pod's spec
 // shows that for certain. Without a pod the answer is a guess, so it must not decide what gets deleted.
-func (s *snapshot) isEphemeral(key types.NamespacedName) bool {
+func (s *clusterState) isEphemeral(key types.NamespacedName) bool {
 	w := s.workloadsByNamespace[key.Namespace]
 	if pods := w.podsUsing(key.Name); len(pods) > 0 || w.podsErr != nil {
 		return slices.ContainsFunc(pods, func(pod *corev1.Pod) bool { return waits.IsEphemeralOf(pod, key.Name) })
@@ -202,7 +202,7 @@ func (s *snapshot) isEphemeral(key types.NamespacedName) bool {
 
 // isEphemeralInUse reports whether the plan is for a deleted ephemeral claim that a pod still holds.
 // No restart can bring such a claim back, because it can't outlive its pod.
-func (s *snapshot) isEphemeralInUse(p plan) bool {
+func (s *clusterState) isEphemeralInUse(p plan) bool {
 	if p.situation != claimTerminating || !s.isEphemeral(p.target) {
 		return false
 	}

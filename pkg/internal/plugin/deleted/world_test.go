@@ -29,7 +29,7 @@ var noon = time.Date(2030, 1, 2, 12, 0, 0, 0, time.UTC)
 
 // world has the volume "v" of claim team/data. That was deleted an hour ago, and the class has a delay of a day.
 type world struct {
-	snapshot
+	clusterState
 	request
 	pv    *corev1.PersistentVolume
 	class *storagev1.StorageClass
@@ -53,7 +53,7 @@ func newWorld(changes ...change) *world {
 	w := &world{sidecar: driver{runsCSIProvisioner: true, isActive: true, isDelayFlagKnown: true}, errs: map[string]error{}}
 	w.class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "24h").Obj()
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
-	w.snapshot = snapshot{
+	w.clusterState = clusterState{
 		inventory: &locate.Inventory{Classes: locate.Classes{"c": w.class}}, now: noon, callerOptions: options.New(options.Environment{}),
 		namespace: "team", workloadsByNamespace: map[string]workloads{}, attachments: map[string][]*storagev1.VolumeAttachment{},
 		claims:     map[types.NamespacedName]*corev1.PersistentVolumeClaim{},

@@ -53,7 +53,7 @@ func (d *driver) explainClaim(claim *corev1.PersistentVolumeClaim) waitingObject
 	}
 }
 
-// claimFacts returns what the snapshot shows about a PVC and the objects that it depends on.
+// claimFacts returns what the cluster state shows about a PVC and the objects that it depends on.
 func (d *driver) claimFacts(claim *corev1.PersistentVolumeClaim) waits.ClaimFacts {
 	// A PVC that names no volume may already have a PersistentVolume that refers to it.
 	pv := d.pvByClaimUID[claim.UID]

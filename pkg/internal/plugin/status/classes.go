@@ -41,29 +41,29 @@ type classReport struct {
 
 // addClasses adds the StorageClasses of CSI drivers, and the mistakes in them and their PVCs. That
 // includes the classes of drivers that have no section in the report.
-func (r *report) addClasses(byName drivers, snap *snapshot, v view) {
+func (r *report) addClasses(byName drivers, state *clusterState, v view) {
 	usedInNamespace := sets.New[string]()
-	for _, claim := range snap.claims {
+	for _, claim := range state.claims {
 		if claim.Namespace == v.namespace {
 			usedInNamespace.Insert(volume.ClassName(claim))
 		}
 	}
 
-	for _, className := range slices.Sorted(maps.Keys(snap.Classes)) {
-		class := snap.Classes[className]
+	for _, className := range slices.Sorted(maps.Keys(state.Classes)) {
+		class := state.Classes[className]
 		driverName := locate.DriverOfProvisioner(class.Provisioner)
 		matchesNamespace := v.namespace == "" || usedInNamespace.Has(className)
-		if !matchesNamespace || !v.showsDriver(driverName) || !snap.IsCSI(driverName) {
+		if !matchesNamespace || !v.showsDriver(driverName) || !state.IsCSI(driverName) {
 			continue
 		}
 
-		d := byName.getOrAdd(driverName, snap, v)
+		d := byName.getOrAdd(driverName, state, v)
 		r.Classes = append(r.Classes, d.classReport(class))
 		for _, mistake := range retention.ClassMistakes(class, d.deleteDelayFlag()) {
 			r.Mistakes = append(r.Mistakes, "StorageClass "+className+": "+mistake)
 		}
 	}
-	r.Mistakes = append(r.Mistakes, snap.claimMistakes(v)...)
+	r.Mistakes = append(r.Mistakes, state.claimMistakes(v)...)
 }
 
 // classReport describes one of the driver's StorageClasses.
@@ -106,7 +106,7 @@ func isProvisionedFrom(pv *corev1.PersistentVolume, class *storagev1.StorageClas
 
 // claimMistakes describes the mistaken settings of the PVCs in the view. Each mistake is listed
 // once with its PVCs, because a template gives the same mistake to many PVCs.
-func (s *snapshot) claimMistakes(v view) []string {
+func (s *clusterState) claimMistakes(v view) []string {
 	claimsByMistake := map[string][]string{}
 	for key, claim := range s.claims {
 		for _, mistake := range retention.ClaimMistakes(claim, s.Classes[volume.ClassName(claim)]) {

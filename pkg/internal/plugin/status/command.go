@@ -73,13 +73,13 @@ func (c *command) Answer(ctx context.Context) (query.Answer, error) {
 		return nil, err
 	}
 
-	snap, err := read(ctx, clients, commandOptions, cmp.Or(c.namespace, defaultNamespace), c.BesideSidecar)
+	state, err := read(ctx, clients, commandOptions, cmp.Or(c.namespace, defaultNamespace), c.BesideSidecar)
 	if err != nil {
 		return nil, err
 	}
-	snap.onDemand = follow.New(ctx, clients.Caches, c.namespace)
+	state.onDemand = follow.New(ctx, clients.Caches, c.namespace)
 
-	result := judge(snap, view{
+	result := judge(state, view{
 		onlyDriver: c.onlyDriver,
 		namespace:  c.namespace,
 		now:        clients.Clock.Now(),

@@ -1,6 +1,6 @@
 // Package status implements the status command, which summarizes all CSI drivers of a cluster on
-// one screen. It lists the objects that every report needs into a snapshot, and builds a report
-// from the snapshot. Package follow lists further objects on demand, if a problem needs them.
+// one screen. It lists the objects that every report needs into a cluster state, and builds a report
+// from the cluster state. Package follow lists further objects on demand, if a problem needs them.
 //
 // The code uses these terms:
 //
@@ -14,9 +14,9 @@
 // # The ordinary path
 //
 //  1. command.go defines the flags, and runs the command.
-//  2. read.go reads the snapshot.
+//  2. read.go reads the cluster state.
 //  3. judge.go builds the report, whose types are in report.go.
-//  4. partition.go assigns each object of the snapshot to its driver.
+//  4. partition.go assigns each object of the cluster state to its driver.
 //  5. driver.go builds the section about one driver.
 //  6. verdict.go decides whether anything is stuck, and writes the summary.
 //  7. table.go prints the report.

@@ -16,8 +16,8 @@ import (
 // driver holds the objects of one CSI driver, and builds its section of the report. The objects
 // without a known driver are held by a driver with the name locate.NoDriver.
 type driver struct {
-	// snapshot has the objects of all drivers.
-	*snapshot
+	// clusterState has the objects of all drivers.
+	*clusterState
 	view
 	name string
 

@@ -1,6 +1,6 @@
 package status
 
-// This file connects the snapshot to waits.Cluster.Survey, which finds the problems that
+// This file connects the cluster state to waits.Cluster.Survey, which finds the problems that
 // provisioning can't solve, such as a pod whose volumes are in different zones.
 
 import (
@@ -12,9 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
 )
 
-// prepareCluster gives the on-demand reader the lists that the snapshot already has, so that they
+// prepareCluster gives the on-demand reader the lists that the cluster state already has, so that they
 // aren't read again. It returns the reader's waits.Cluster.
-func (s *snapshot) prepareCluster(now time.Time) *waits.Cluster {
+func (s *clusterState) prepareCluster(now time.Time) *waits.Cluster {
 	c := &s.onDemand.Cluster
 	c.Now = now
 	c.Claims = waits.Known(s.claims, s.claimsErr)
@@ -35,10 +35,10 @@ func (s *snapshot) prepareCluster(now time.Time) *waits.Cluster {
 
 // addFindings assigns to their drivers the pods and PVCs that can be stuck although provisioning is
 // done. The findings are those of waits.Survey.Decisive.
-func (byName drivers) addFindings(snap *snapshot, v view, findings []waits.Finding) {
+func (byName drivers) addFindings(state *clusterState, v view, findings []waits.Finding) {
 	seenPods := sets.New[*corev1.Pod]()
 	for _, finding := range findings {
-		d := byName.getOrAdd(snap.onDemand.DriverOf(finding.Claim), snap, v)
+		d := byName.getOrAdd(state.onDemand.DriverOf(finding.Claim), state, v)
 		object := waitingObject{
 			Wait:     finding.Wait,
 			ownNames: finding.Names(),
@@ -49,7 +49,7 @@ func (byName drivers) addFindings(snap *snapshot, v view, findings []waits.Findi
 		case finding.Pod == nil:
 			// A finding without a pod is about a bound PVC whose namespace is being deleted.
 			object.name = finding.Claim.String()
-			object.claim = snap.claims[finding.Claim]
+			object.claim = state.claims[finding.Claim]
 			d.claimsOfDeletedNamespaces = append(d.claimsOfDeletedNamespaces, object)
 		case !seenPods.Has(finding.Pod):
 			// A pod can have a finding for each of its PVCs, but is counted only once.

@@ -29,45 +29,45 @@ func (v view) showsNamespace(name string) bool { return v.namespace == "" || v.n
 
 func (v view) showsDriver(name string) bool { return v.onlyDriver == "" || v.onlyDriver == name }
 
-// judge builds the report about a snapshot. It can send API requests through snapshot.onDemand.
-func judge(snap *snapshot, v view) report {
+// judge builds the report about a cluster state. It can send API requests through cluster state.onDemand.
+func judge(state *clusterState, v view) report {
 	result := report{
 		Version:       query.ReportVersion,
 		Time:          v.now.UTC().Truncate(time.Second),
-		ServerVersion: snap.serverVersion,
+		ServerVersion: state.serverVersion,
 		Namespace:     v.namespace,
 	}
 
 	// Assign the objects and the sidecars to their drivers.
-	byName, claimsNotCSI := partitionByDriver(snap, v)
-	survey := snap.prepareCluster(v.now).Survey(v.namespace, v.onlyDriver)
-	byName.addFindings(snap, v, survey.Decisive)
-	knownDrivers := snap.Assign(sets.List(sets.KeySet(byName))...)
+	byName, claimsNotCSI := partitionByDriver(state, v)
+	survey := state.prepareCluster(v.now).Survey(v.namespace, v.onlyDriver)
+	byName.addFindings(state, v, survey.Decisive)
+	knownDrivers := state.Assign(sets.List(sets.KeySet(byName))...)
 	knownDrivers.Insert(locate.NoDriver)
 
-	result.Drivers = driverReports(snap, v, byName, knownDrivers)
+	result.Drivers = driverReports(state, v, byName, knownDrivers)
 	if v.onlyDriver == "" {
 		result.ClaimsNotCSI = claimsNotCSI
 	}
-	result.Reports = snap.reportedVolumes(v)
-	result.addClasses(byName, snap, v)
+	result.Reports = state.reportedVolumes(v)
+	result.addClasses(byName, state, v)
 
 	// Some lists are read on demand, so their errors are known only at this point.
-	result.Unknown = waits.Unknowns(snap.listErrors())
-	whyUnknown := snap.whyVerdictIsUnknown(v.namespace)
+	result.Unknown = waits.Unknowns(state.listErrors())
+	whyUnknown := state.whyVerdictIsUnknown(v.namespace)
 	isDriverMissing := v.onlyDriver != "" && !knownDrivers.Has(v.onlyDriver)
 	if whyUnknown == "" && isDriverMissing {
 		whyUnknown = "no object that can be read names driver " + v.onlyDriver
 	}
 	result.setVerdict(whyUnknown)
-	result.Warnings = append(snap.impostorWarnings(v), snap.reviewWarnings()...)
+	result.Warnings = append(state.impostorWarnings(v), state.reviewWarnings()...)
 	result.addWarnings(survey)
 	return result
 }
 
 // driverReports returns the sections about the drivers in the view, and about the sidecars whose
 // driver is unknown. Sections in which something is stuck come first.
-func driverReports(snap *snapshot, v view, byName drivers, knownDrivers sets.Set[string]) []driverReport {
+func driverReports(state *clusterState, v view, byName drivers, knownDrivers sets.Set[string]) []driverReport {
 	names := sets.List(knownDrivers)
 	if v.onlyDriver != "" {
 		names = []string{v.onlyDriver}
@@ -76,12 +76,12 @@ func driverReports(snap *snapshot, v view, byName drivers, knownDrivers sets.Set
 	reports := []driverReport{} // The JSON has an empty list, not null.
 	rollouts := reportedRollouts{}
 	for _, name := range names {
-		d := byName.getOrAdd(name, snap, v)
+		d := byName.getOrAdd(name, state, v)
 		if d.isRelevant() || v.onlyDriver != "" {
 			reports = append(reports, d.report(rollouts))
 		}
 	}
-	reports = append(reports, unassignedSidecarReports(snap, reports, v, rollouts)...)
+	reports = append(reports, unassignedSidecarReports(state, reports, v, rollouts)...)
 
 	slices.SortStableFunc(reports, func(a, b driverReport) int { return stuckFirst(a.isStuck(), b.isStuck()) })
 	return reports

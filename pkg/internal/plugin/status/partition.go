@@ -1,6 +1,6 @@
 package status
 
-// This file assigns the PersistentVolumes, waiting PVCs and operations of a snapshot to their drivers.
+// This file assigns the PersistentVolumes, waiting PVCs and operations of a cluster state to their drivers.
 
 import (
 	"cmp"
@@ -19,10 +19,10 @@ import (
 type drivers map[string]*driver
 
 // getOrAdd returns the named driver. If there is none yet, it adds one without any objects.
-func (byName drivers) getOrAdd(name string, snap *snapshot, v view) *driver {
+func (byName drivers) getOrAdd(name string, state *clusterState, v view) *driver {
 	if byName[name] == nil {
 		byName[name] = &driver{
-			snapshot:       snap,
+			clusterState:   state,
 			view:           v,
 			name:           name,
 			pvByClaimUID:   map[types.UID]*corev1.PersistentVolume{},
@@ -36,32 +36,32 @@ func (byName drivers) getOrAdd(name string, snap *snapshot, v view) *driver {
 
 // partitionByDriver assigns each object to its driver, and leaves out those of non-CSI storage.
 // claimsNotCSI is the number of waiting PVCs in the view that are left out for that reason.
-func partitionByDriver(snap *snapshot, v view) (byName drivers, claimsNotCSI int) {
+func partitionByDriver(state *clusterState, v view) (byName drivers, claimsNotCSI int) {
 	byName = drivers{}
 
 	// The PersistentVolumes come first, because NoteVolume learns from them which provisioners
 	// aren't CSI drivers. Both kinds are sorted, because a message may quote the first of several
 	// objects, and must not change from run to run.
-	for _, pvName := range slices.Sorted(maps.Keys(snap.pvs)) {
-		pv := snap.pvs[pvName]
-		snap.NoteVolume(pv)
+	for _, pvName := range slices.Sorted(maps.Keys(state.pvs)) {
+		pv := state.pvs[pvName]
+		state.NoteVolume(pv)
 		if name := locate.VolumeDriver(pv); name != locate.NoDriver {
-			byName.getOrAdd(name, snap, v).addVolume(pv)
+			byName.getOrAdd(name, state, v).addVolume(pv)
 		}
 	}
 
-	for _, claim := range waits.SortedClaims(snap.claims, waits.ClaimWaits) {
-		name, isCSI := snap.driverOf(claim)
+	for _, claim := range waits.SortedClaims(state.claims, waits.ClaimWaits) {
+		name, isCSI := state.driverOf(claim)
 		if isCSI {
-			byName.getOrAdd(name, snap, v).addWaitingClaim(claim)
+			byName.getOrAdd(name, state, v).addWaitingClaim(claim)
 		} else if v.showsNamespace(claim.Namespace) {
 			claimsNotCSI++
 		}
 	}
 
-	for _, record := range snap.records {
+	for _, record := range state.records {
 		name := cmp.Or(locate.Described(record).Driver, locate.NoDriver)
-		d := byName.getOrAdd(name, snap, v)
+		d := byName.getOrAdd(name, state, v)
 		d.ownRecords = append(d.ownRecords, record)
 	}
 	return byName, claimsNotCSI
@@ -94,7 +94,7 @@ func (d *driver) addWaitingClaim(claim *corev1.PersistentVolumeClaim) {
 // driverOf returns the driver of the PVC's PersistentVolume or, if there is no such volume, the
 // provisioner that the PVC names, or else that of its StorageClass. The name is locate.NoDriver if
 // that object names no driver.
-func (s *snapshot) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
+func (s *clusterState) driverOf(claim *corev1.PersistentVolumeClaim) (name string, isCSI bool) {
 	if pv := s.pvs[claim.Spec.VolumeName]; pv != nil {
 		name = locate.VolumeDriver(pv)
 		return name, name != locate.NoDriver

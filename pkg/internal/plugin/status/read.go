@@ -21,9 +21,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 )
 
-// snapshot holds the objects that status reads before it builds the report. If a list has failed,
+// clusterState holds the objects that status reads before it builds the report. If a list has failed,
 // its error is in the field with the suffix Err, and its objects may be incomplete.
-type snapshot struct {
+type clusterState struct {
 	// Inventory has the sidecars, Leases and StorageClasses, and the errors of pods and workloads.
 	*locate.Inventory
 	serverVersion string
@@ -63,8 +63,8 @@ type snapshot struct {
 	onDemand *follow.Reader
 }
 
-func newSnapshot() *snapshot {
-	return &snapshot{
+func newClusterState() *clusterState {
+	return &clusterState{
 		claims:      waits.Claims{},
 		pvs:         map[string]*corev1.PersistentVolume{},
 		attachments: map[string][]*storagev1.VolumeAttachment{},
@@ -78,14 +78,14 @@ func newSnapshot() *snapshot {
 // read lists the objects that every report needs. If the user isn't allowed to list a resource in
 // all namespaces, read lists it in fallbackNamespace.
 //
-// The error of a list is stored in the snapshot. read itself fails only if the API server doesn't
+// The error of a list is stored in the cluster state. read itself fails only if the API server doesn't
 // answer, or if ctx ends.
 func read(
 	ctx context.Context, clients *cluster.Clients, caller *options.Options, fallbackNamespace string,
 	inSidecarContainer bool,
-) (*snapshot, error) {
+) (*clusterState, error) {
 	client := clients.Caches
-	s := newSnapshot()
+	s := newClusterState()
 	server, err := discovery.ToServerVersionInterfaceWithContext(client.Discovery()).ServerVersionWithContext(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("query the API server: %w", err)
@@ -103,7 +103,7 @@ func read(
 	wholeCluster := follow.New(ctx, client, metav1.NamespaceAll)
 	wholeCluster.SavesRoundTrips = !inSidecarContainer
 
-	// These lists run in parallel. Each one writes to its own fields of the snapshot.
+	// These lists run in parallel. Each one writes to its own fields of the cluster state.
 	s.Inventory = survey.Read(ctx,
 		func() { s.readVolumes(ctx, client, fallbackNamespace) },
 		func() { s.attachments, s.attachmentsErr = wholeCluster.Attachments() },
@@ -127,7 +127,7 @@ func read(
 
 // readVolumes lists the PVCs, and then the PersistentVolumes. In any other order, a PVC that is bound
 // in between would seem to have lost its volume.
-func (s *snapshot) readVolumes(ctx context.Context, client kubernetes.Interface, fallbackNamespace string) {
+func (s *clusterState) readVolumes(ctx context.Context, client kubernetes.Interface, fallbackNamespace string) {
 	allClaims := locate.Query{Resource: "persistentvolumeclaims", Fallback: fallbackNamespace}
 	s.claimsErr = locate.EachIn(ctx, allClaims, client.CoreV1().PersistentVolumeClaims, s.addClaim)
 
@@ -135,8 +135,8 @@ func (s *snapshot) readVolumes(ctx context.Context, client kubernetes.Interface,
 	s.pvsErr = locate.Each(ctx, allPVs, client.CoreV1().PersistentVolumes().List, s.addPV)
 }
 
-// readEvents adds the events that match a field selector to the snapshot.
-func (s *snapshot) readEvents(
+// readEvents adds the events that match a field selector to the cluster state.
+func (s *clusterState) readEvents(
 	ctx context.Context, client kubernetes.Interface, fieldSelector, fallbackNamespace string,
 ) error {
 	matching := locate.Query{Resource: "events", Fields: fieldSelector, Fallback: fallbackNamespace}
@@ -145,7 +145,7 @@ func (s *snapshot) readEvents(
 
 // deferralReasons returns the reasons of the events with which a sidecar may have announced that it
 // postpones one of the PVCs. It returns nil if no PVC can have been postponed.
-func (s *snapshot) deferralReasons() []string {
+func (s *clusterState) deferralReasons() []string {
 	var reasons []string
 	mayHavePendingDeletion := s.hasPendingDeletion || s.pvsErr != nil
 	if s.hasUnboundClaim && mayHavePendingDeletion {
@@ -158,11 +158,11 @@ func (s *snapshot) deferralReasons() []string {
 }
 
 // listErrors joins the errors of all lists, including those that onDemand has read so far.
-func (s *snapshot) listErrors() error {
+func (s *clusterState) listErrors() error {
 	return errors.Join(s.claimsErr, s.pvsErr, s.attachmentsErr, s.eventsErr, s.onDemand.Err, s.Err())
 }
 
-func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
+func (s *clusterState) addClaim(claim *corev1.PersistentVolumeClaim) {
 	// The managed fields are used only to learn when a node was selected for a waiting PVC.
 	if !waits.ClaimWaits(claim) {
 		claim.ManagedFields = nil
@@ -176,7 +176,7 @@ func (s *snapshot) addClaim(claim *corev1.PersistentVolumeClaim) {
 	s.claims[types.NamespacedName{Namespace: claim.Namespace, Name: claim.Name}] = claim
 }
 
-func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
+func (s *clusterState) addPV(pv *corev1.PersistentVolume) {
 	pv.ManagedFields = nil
 	// The driver may still be deleting a stamped volume, even if that has been rescued.
 	if waits.VolumeWaits(pv) || !deletions.SentAt(pv).IsZero() {
@@ -186,7 +186,7 @@ func (s *snapshot) addPV(pv *corev1.PersistentVolume) {
 }
 
 // addEvent stores an event, unless it is a warning about something other than provisioning or deletion.
-func (s *snapshot) addEvent(event *corev1.Event) {
+func (s *clusterState) addEvent(event *corev1.Event) {
 	if waits.IsForeign(event) || waits.IsAdvisory(event) {
 		return
 	}

@@ -29,7 +29,7 @@ type namespaceCreation struct {
 
 // readRebindCandidates fills s.rebindCandidates and s.namespaces. The PVCs, PersistentVolumes and
 // StorageClasses must have been listed.
-func (s *snapshot) readRebindCandidates(ctx context.Context, client kubernetes.Interface) {
+func (s *clusterState) readRebindCandidates(ctx context.Context, client kubernetes.Interface) {
 	s.rebindCandidates = map[types.NamespacedName][]*corev1.PersistentVolume{}
 	s.namespaces = map[string]namespaceCreation{}
 

@@ -35,7 +35,7 @@ type volumeReport struct {
 }
 
 // reportedVolumes returns the reports in the view whose events still exist, the newest first.
-func (s *snapshot) reportedVolumes(v view) []volumeReport {
+func (s *clusterState) reportedVolumes(v view) []volumeReport {
 	// One report can have several events, for example on its PersistentVolume and on the sidecar's pod.
 	lastReported := map[notice.Report]time.Time{}
 	namespaces := map[notice.Report][]string{}

@@ -14,7 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
 )
 
-func (s *snapshot) warn(object types.UID, message string, age time.Duration) {
+func (s *clusterState) warn(object types.UID, message string, age time.Duration) {
 	s.addEvent(&corev1.Event{
 		InvolvedObject: corev1.ObjectReference{UID: object},
 		Type:           corev1.EventTypeWarning,

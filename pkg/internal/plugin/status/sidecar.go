@@ -47,7 +47,7 @@ func (d *driver) sidecarReport() *sidecarReport {
 }
 
 // impostorWarnings returns one warning for all ignored workloads in the view, if there are any.
-func (s *snapshot) impostorWarnings(v view) []string {
+func (s *clusterState) impostorWarnings(v view) []string {
 	names := sets.New[string]()
 	for _, impostor := range s.Impostors {
 		if v.showsNamespace(impostor.Pod.Namespace) {
@@ -62,7 +62,7 @@ func (s *snapshot) impostorWarnings(v view) []string {
 }
 
 // reviewWarnings returns a warning if an access review has timed out, which nothing else would show.
-func (s *snapshot) reviewWarnings() []string {
+func (s *clusterState) reviewWarnings() []string {
 	if !slices.ContainsFunc(s.Sidecars, func(sidecar *locate.Deployed) bool { return sidecar.ReviewTimedOut }) {
 		return nil
 	}
@@ -71,19 +71,19 @@ func (s *snapshot) reviewWarnings() []string {
 }
 
 // unassignedSidecars returns the sidecars whose driver is unknown.
-func (s *snapshot) unassignedSidecars() []*locate.Deployed {
+func (s *clusterState) unassignedSidecars() []*locate.Deployed {
 	return s.SidecarsOf("")
 }
 
 // unassignedSidecarReports returns a section for each sidecar whose driver is unknown, and which
 // needs one. listed has the sections about the drivers.
 func unassignedSidecarReports(
-	snap *snapshot, listed []driverReport, v view, rollouts reportedRollouts,
+	state *clusterState, listed []driverReport, v view, rollouts reportedRollouts,
 ) []driverReport {
 	isViewFiltered := v.onlyDriver != "" || v.namespace != ""
 
 	var sections []driverReport
-	for _, sidecar := range snap.unassignedSidecars() {
+	for _, sidecar := range state.unassignedSidecars() {
 		mayServeListedDriver := slices.ContainsFunc(listed, func(section driverReport) bool {
 			return slices.Contains(sidecar.Candidates, section.Name)
 		})

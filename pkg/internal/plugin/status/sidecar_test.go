@@ -23,7 +23,7 @@ import (
 
 // threeSidecars returns a cluster in which one pod leads the drivers a, b and c from the containers x, y and z.
 // sockets has their paths.
-func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployment, *corev1.Pod)) *snapshot {
+func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployment, *corev1.Pod)) *clusterState {
 	t.Helper()
 	pod := &corev1.Pod{Namespace: "ns", Name: "pod", Labels: map[string]string{"app": "csi"}}
 	var objects []runtime.Object
@@ -41,7 +41,7 @@ func threeSidecars(t *testing.T, sockets [3]string, change func(*appsv1.Deployme
 	}}
 	change(deployment, pod)
 	client := fake.NewClientset(append(objects, deployment, pod)...)
-	s := newSnapshot()
+	s := newClusterState()
 	s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
 	s.LeasesAsOf = now
 	return s
@@ -103,7 +103,7 @@ func TestAWorkloadFoundByEliminationIsAPossibility(t *testing.T) {
 			}}}},
 		}}
 		client := fake.NewClientset(deployment, &storagev1.CSIDriver{Name: name}, healthy().Classes["fast"])
-		s := newSnapshot()
+		s := newClusterState()
 		s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{}), SkipRights: true}.Read(t.Context())
 
 		if got := textOf(judge(s, view{now: now})); !strings.Contains(got, want) {
@@ -124,7 +124,7 @@ func TestReviewThatTimesOutIsReported(t *testing.T) {
 				time.Sleep(takes)
 				return true, nil, refused("subjectaccessreviews")
 			})
-			s := newSnapshot()
+			s := newClusterState()
 			s.Inventory = locate.Survey{Client: client, Clock: &serverclock.Clock{}, Caller: options.New(options.Environment{})}.Read(t.Context())
 
 			if got := textOf(judge(s, view{now: now})); strings.Contains(got, "access review timed out") != wantsWarning {

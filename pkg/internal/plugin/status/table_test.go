@@ -21,7 +21,7 @@ import (
 func init() { query.RememberCommands() }
 
 // deploy adds the Deployment whose pod holds the leader Lease.
-func (s *snapshot) deploy() {
+func (s *clusterState) deploy() {
 	spec := corev1.PodSpec{Containers: []corev1.Container{{Name: "csi-provisioner", Image: "example.com/csi-provisioner:v1.1.0"}}}
 	w := workload.Of(&appsv1.Deployment{
 		Namespace: "storage", Name: "controller",
@@ -37,7 +37,7 @@ func (s *snapshot) deploy() {
 	}}
 }
 
-func (s *snapshot) bound(pvName, class string, policy corev1.PersistentVolumeReclaimPolicy) *corev1.PersistentVolume {
+func (s *clusterState) bound(pvName, class string, policy corev1.PersistentVolumeReclaimPolicy) *corev1.PersistentVolume {
 	pv := fixture.PV(pvName).Handle(pvName).Class(class).ProvisionedBy(name).BoundTo(fixture.Claim(pvName).Obj()).Phase(corev1.VolumeBound).Obj()
 	pv.Spec.PersistentVolumeReclaimPolicy = policy
 	s.addPV(pv)
@@ -45,7 +45,7 @@ func (s *snapshot) bound(pvName, class string, policy corev1.PersistentVolumeRec
 }
 
 // mixPolicies recreates the class "late" with Retain, and gives each class volumes with both policies.
-func mixPolicies(s *snapshot) {
+func mixPolicies(s *clusterState) {
 	const retain, erase = corev1.PersistentVolumeReclaimRetain, corev1.PersistentVolumeReclaimDelete
 	s.Classes["late"].ReclaimPolicy = new(retain)
 	s.bound("old-1", "late", erase)
@@ -58,15 +58,15 @@ func mixPolicies(s *snapshot) {
 
 func TestOutput(t *testing.T) {
 	t.Parallel()
-	for title, change := range map[string]func(*snapshot){
-		"healthy":  func(s *snapshot) { s.bound("a", "fast", corev1.PersistentVolumeReclaimDelete) },
-		"original": func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
+	for title, change := range map[string]func(*clusterState){
+		"healthy":  func(s *clusterState) { s.bound("a", "fast", corev1.PersistentVolumeReclaimDelete) },
+		"original": func(s *clusterState) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
 		"policies": mixPolicies,
-		"stuck": func(s *snapshot) {
+		"stuck": func(s *clusterState) {
 			s.fails("data-db-0", "rpc error: code = InvalidArgument desc = type gp9 is unknown")
 			s.fails("data-db-1", "rpc error: code = InvalidArgument desc = type gp9 is unknown")
 		},
-		"down": func(s *snapshot) {
+		"down": func(s *clusterState) {
 			status := &s.Sidecars[0].Pods[0].Status.ContainerStatuses[0]
 			status.Ready, status.State.Terminated = false, &corev1.ContainerStateTerminated{ExitCode: 1}
 			s.Leases[0].Spec.RenewTime.Time = now.Add(-time.Hour)

@@ -87,9 +87,9 @@ func (r *report) addWarnings(survey waits.Survey) {
 	}
 }
 
-// whyVerdictIsUnknown returns why the snapshot is too incomplete to say that nothing is stuck, or
+// whyVerdictIsUnknown returns why the cluster state is too incomplete to say that nothing is stuck, or
 // "" if it is complete enough. namespace is empty for all namespaces.
-func (s *snapshot) whyVerdictIsUnknown(namespace string) string {
+func (s *clusterState) whyVerdictIsUnknown(namespace string) string {
 	// A verdict about the cluster needs all PVCs and PersistentVolumes. A verdict about one
 	// namespace needs only the PVCs in that namespace.
 	lacksClaimsOrPVs := s.claimsErr != nil || s.pvsErr != nil

@@ -18,7 +18,7 @@ import (
 )
 
 // terminating adds a deleted PVC of the class "fast" that a running pod still uses.
-func (s *snapshot) terminating(claimName string) {
+func (s *clusterState) terminating(claimName string) {
 	s.bound(claimName, "fast", corev1.PersistentVolumeReclaimDelete)
 	claim := fixture.Claim(claimName).Class("fast").Bound(claimName).Obj()
 	claim.DeletionTimestamp, claim.Finalizers = &metav1.Time{Time: now}, []string{waits.FinalizerInUse}
@@ -38,20 +38,20 @@ func textOf(r report) string {
 
 func TestAStuckTerminatingPVCSaysWhatHappensToItsData(t *testing.T) {
 	t.Parallel()
-	for want, change := range map[string]func(*snapshot){
-		"the data is kept for 72h.* first run kubectl csi-provisioner undelete data -n default": func(*snapshot) {},
-		"the data is erased immediately. If":                                                    func(s *snapshot) { s.Classes["fast"].Annotations = nil },
-		"may be erased .* another provisioner":                                                  func(s *snapshot) { s.pvs["data"].Annotations[wellknown.AnnProvisionedBy] = "other.example.com" },
-		"the data is kept, because the reclaim policy is Retain": func(s *snapshot) {
+	for want, change := range map[string]func(*clusterState){
+		"the data is kept for 72h.* first run kubectl csi-provisioner undelete data -n default": func(*clusterState) {},
+		"the data is erased immediately. If":                                                    func(s *clusterState) { s.Classes["fast"].Annotations = nil },
+		"may be erased .* another provisioner":                                                  func(s *clusterState) { s.pvs["data"].Annotations[wellknown.AnnProvisionedBy] = "other.example.com" },
+		"the data is kept, because the reclaim policy is Retain": func(s *clusterState) {
 			s.pvs["data"].Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		},
-		"the data is erased immediately. The PersistentVolume is":     func(s *snapshot) { s.pvs["data"].DeletionTimestamp = &metav1.Time{} },
-		"the data is erased immediately. .* external-provisioner":     func(s *snapshot) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
-		"may be erased .* not confirmed":                              func(s *snapshot) { s.Leases, s.Sidecars = nil, nil },
-		"may be erased .* StorageClass is unknown":                    func(s *snapshot) { s.Classes, s.ClassesErr = nil, refused("storageclasses") },
-		"may be erased .* policy is unknown":                          func(s *snapshot) { s.pvs, s.pvsErr = nil, refused("persistentvolumes") },
-		"2 stuck InUse.* default/data, default/wal stop.* deleted -A": func(s *snapshot) { s.terminating("wal") },
-		"default/data stop, the data is kept.* default/wal stop, the data is erased": func(s *snapshot) {
+		"the data is erased immediately. The PersistentVolume is":     func(s *clusterState) { s.pvs["data"].DeletionTimestamp = &metav1.Time{} },
+		"the data is erased immediately. .* external-provisioner":     func(s *clusterState) { s.Leases[0].Spec.HolderIdentity = &s.Sidecars[0].Pods[0].Name },
+		"may be erased .* not confirmed":                              func(s *clusterState) { s.Leases, s.Sidecars = nil, nil },
+		"may be erased .* StorageClass is unknown":                    func(s *clusterState) { s.Classes, s.ClassesErr = nil, refused("storageclasses") },
+		"may be erased .* policy is unknown":                          func(s *clusterState) { s.pvs, s.pvsErr = nil, refused("persistentvolumes") },
+		"2 stuck InUse.* default/data, default/wal stop.* deleted -A": func(s *clusterState) { s.terminating("wal") },
+		"default/data stop, the data is kept.* default/wal stop, the data is erased": func(s *clusterState) {
 			s.terminating("wal")
 			s.pvs["wal"].Spec.StorageClassName = "late"
 		},

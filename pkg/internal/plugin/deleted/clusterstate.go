@@ -18,12 +18,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/lists"
 )
 
-// snapshot is the state of the cluster as the commands have read it. All decisions are made from a
-// snapshot. read.go fills it.
-type snapshot struct {
+// clusterState is the state of the cluster as the commands have read it. All decisions are made from a
+// cluster state. read.go fills it.
+type clusterState struct {
 	// inventory has the StorageClasses, and the pods and Leases that show the sidecars.
 	inventory *locate.Inventory
-	// now is the API server's time when the snapshot was read.
+	// now is the API server's time when the cluster state was read.
 	now time.Time
 	// callerOptions are the flags of the command. They are used for a sidecar that can't be seen.
 	callerOptions *options.Options
@@ -72,7 +72,7 @@ type namespaceFacts struct {
 }
 
 // index groups the PVs by driver and by claim, and finds the sidecar of each driver.
-func (s *snapshot) index() {
+func (s *clusterState) index() {
 	s.drivers = map[string]*driver{}
 	for _, pv := range s.pvs {
 		s.inventory.NoteVolume(pv)
@@ -105,7 +105,7 @@ func (s *snapshot) index() {
 
 // indexClaims sets the indexes of the volumes and claims. It must be repeated after a claim or a PV
 // has changed.
-func (s *snapshot) indexClaims() {
+func (s *clusterState) indexClaims() {
 	s.byClaim = map[types.NamespacedName][]*volume{}
 	s.byFormerName = map[types.NamespacedName][]*volume{}
 	s.byPVName = map[string]*volume{}
@@ -126,9 +126,9 @@ func (s *snapshot) indexClaims() {
 	}
 }
 
-// covers reports whether the PV refers to a claim in the snapshot's namespace, so that the snapshot
+// covers reports whether the PV refers to a claim in the cluster state's namespace, so that the cluster state
 // has that claim if it exists.
-func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
+func (s *clusterState) covers(pv *corev1.PersistentVolume) bool {
 	if pv.Spec.ClaimRef == nil {
 		return false
 	}
@@ -136,7 +136,7 @@ func (s *snapshot) covers(pv *corev1.PersistentVolume) bool {
 }
 
 // findVolumes returns the volumes that match, sorted by name.
-func (s *snapshot) findVolumes(matches func(*volume) bool) []*volume {
+func (s *clusterState) findVolumes(matches func(*volume) bool) []*volume {
 	return sortedByName(lists.Filter(slices.Collect(maps.Values(s.byPVName)), matches))
 }
 
@@ -147,17 +147,17 @@ func sortedByName(volumes []*volume) []*volume {
 
 // volumesOfClaimName returns the volumes that have the name in their claimRef, or had it until
 // --as-claim renamed them. They are sorted by name.
-func (s *snapshot) volumesOfClaimName(namespace, claim string) []*volume {
+func (s *clusterState) volumesOfClaimName(namespace, claim string) []*volume {
 	key := types.NamespacedName{Namespace: namespace, Name: claim}
 	return sortedByName(slices.Concat(s.byClaim[key], s.byFormerName[key]))
 }
 
 // volumeByName returns the volume whose PV has the name, or nil.
-func (s *snapshot) volumeByName(pvName string) *volume { return s.byPVName[pvName] }
+func (s *clusterState) volumeByName(pvName string) *volume { return s.byPVName[pvName] }
 
 // volumeOf returns the volume that the claim names. It returns nil if there is no such volume, or if
 // its claimRef has another name.
-func (s *snapshot) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
+func (s *clusterState) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
 	for _, v := range s.byClaim[keyOf(claim)] {
 		if v.pv.Name == claim.Spec.VolumeName {
 			return v
@@ -167,7 +167,7 @@ func (s *snapshot) volumeOf(claim *corev1.PersistentVolumeClaim) *volume {
 }
 
 // pvsOf returns the PVs that have the name in their claimRef.
-func (s *snapshot) pvsOf(claim types.NamespacedName) []*corev1.PersistentVolume {
+func (s *clusterState) pvsOf(claim types.NamespacedName) []*corev1.PersistentVolume {
 	var pvs []*corev1.PersistentVolume
 	for _, v := range s.byClaim[claim] {
 		pvs = append(pvs, v.pv)
@@ -176,13 +176,13 @@ func (s *snapshot) pvsOf(claim types.NamespacedName) []*corev1.PersistentVolume 
 }
 
 // hasPV reports whether a PV with the name exists, whichever claim it belongs to.
-func (s *snapshot) hasPV(name string) bool {
+func (s *clusterState) hasPV(name string) bool {
 	return slices.ContainsFunc(s.pvs, func(pv *corev1.PersistentVolume) bool { return pv.Name == name })
 }
 
 // isDeleted reports whether the claim is Terminating, or is about to be deleted with its namespace
 // or its pod. It is false for nil.
-func (s *snapshot) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
+func (s *clusterState) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
 	if claim == nil {
 		return false
 	}
@@ -191,7 +191,7 @@ func (s *snapshot) isDeleted(claim *corev1.PersistentVolumeClaim) bool {
 
 // deletedAt returns when the claim, or else its namespace, was deleted. It returns the zero time if
 // neither is Terminating, or if the claim is nil.
-func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
+func (s *clusterState) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
 	if claim == nil {
 		return time.Time{}
 	}
@@ -203,7 +203,7 @@ func (s *snapshot) deletedAt(claim *corev1.PersistentVolumeClaim) time.Time {
 
 // isRecreated reports whether the claim has a new volume while an earlier volume of its name still
 // exists. Volumes that a rescue or a migration has left behind don't count.
-func (s *snapshot) isRecreated(claim *corev1.PersistentVolumeClaim) bool {
+func (s *clusterState) isRecreated(claim *corev1.PersistentVolumeClaim) bool {
 	current := s.volumeOf(claim)
 	if current == nil || current.state != inUse || current.isRescued() {
 		return false
