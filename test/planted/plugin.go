@@ -41,7 +41,7 @@ var pluginFaults = []coreFault{
 	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.access != accessPermitted", unmet},
 
 	// A slow connection changes a verdict.
-	{"LeasesJudgedLate", only(undelete, "TestListsTakeLongerThanALeaseLasts"), locate + "/inventory.go", "inv.LeasesAsOf = serverclock", "if $ON { requested = time.Now() }; $ANCHOR"},
+	{"LeasesJudgedLate", only(undelete, "TestListsTakeLongerThanALeaseLasts"), locate + "/inventory.go", "inv.LeasesAsOf = s.Clock", "if $ON { requested = time.Now() }; $ANCHOR"},
 	{"NewPodJudgedLate", only(locate, "TestNewPodIsJudgedAsOfTheLeases"), locate + "/health_workload.go", "hasJustStarted := leadership.asOf", "if $ON { leadership.asOf = now }; $ANCHOR"},
 	{"SilentReviewTimeout", only(status, "TestReviewThatTimesOutIsReported"), impostors, "ctx.Err() != nil", unmet},
 
@@ -77,7 +77,7 @@ var pluginFaults = []coreFault{
 	{"LateDeletionOfPVMissed", afterConflict, protecting, "u.collectTerminatingPVs(r, pending)\n\t\t\treturn", "if $ON { return u.retain(ctx, r) }; $ANCHOR"},
 	{"NodesNotRead", everyList, reading, "s.readNodes(ctx, c)", skipped},
 	{"GuardsLackAttachments", everyList, seenDriver, "d.objects = lists.Objects(", "if $ON { lists.Attachments = nil }; $ANCHOR"},
-	{"LocalClockDecides", seenSidecar, undelete + "/connect.go", "{ return c.clock()", "{ if $ON { return time.Now() }; return c.clock()"},
+	{"LocalClockDecides", seenSidecar, undelete + "/connect.go", "{ return c.clock.At(", "{ if $ON { return time.Now() }; return c.clock.At("},
 
 	// A read that has failed counts as an answer.
 	{

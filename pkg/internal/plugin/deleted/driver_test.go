@@ -146,10 +146,10 @@ func ofOtherDriver(changes ...change) change {
 func (s *served) seenOfSidecar(commandLine string) string {
 	s.t.Helper()
 	o := s.command(commandLine).Shared().Options
-	var snap *clusterState
-	s.inSimulatedTime(func(ctx context.Context) { _, snap = s.read(ctx, o) })
+	var state *clusterState
+	s.inSimulatedTime(func(ctx context.Context) { _, state = s.read(ctx, o) })
 
-	d := snap.drivers[driverName]
+	d := state.drivers[driverName]
 	facts := map[string]bool{
 		"ours":     d.runsCSIProvisioner,
 		"original": d.runsExternalProvisioner,

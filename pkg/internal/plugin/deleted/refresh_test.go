@@ -19,15 +19,15 @@ func (s *served) refreshed() (description string) {
 	s.frozen = true
 	requests := []request{{Namespace: "team", Claim: "data"}}
 	s.inSimulatedTime(func(ctx context.Context) {
-		c, snap := s.read(ctx, command.Options)
-		u := command.newUndeleter(snap, c)
+		c, state := s.read(ctx, command.Options)
+		u := command.newUndeleter(state, c)
 		time.Sleep(time.Second)
 		if err := u.refresh(ctx, requests, u.volumeNames(requests...)); err != nil {
 			description = "error"
 			return
 		}
 
-		facts := []string{u.now.Sub(snap.now).String()}
+		facts := []string{u.now.Sub(state.now).String()}
 		for _, v := range u.findVolumes(func(*volume) bool { return true }) {
 			facts = append(facts, fmt.Sprintf("%s=%s", v.pv.Name, v.pv.Status.Phase))
 		}

@@ -191,9 +191,9 @@ func (s *served) read(ctx context.Context, o *options.Options) (*connection, *cl
 	s.t.Helper()
 	c, err := connect(ctx, o, readOnly)
 	s.check(err)
-	snap, err := read(ctx, c, o, "team")
+	state, err := read(ctx, c, o, "team")
 	s.check(err)
-	return c, snap
+	return c, state
 }
 
 var suggestedCommand = regexp.MustCompile("`[^`]*`")
