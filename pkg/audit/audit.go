@@ -53,7 +53,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		partialHandles: partialHandles{},
 		report: &Report{
 			Driver:      cfg.Driver,
-			Unaccounted: []Volume{},
+			Unaccounted: []ListedVolume{},
 			Missing:     []PersistentVolume{},
 		},
 	}
@@ -276,7 +276,7 @@ func (a *auditor) reportUnaccounted(volumes map[string]UsedVolume) {
 		volume.Resembles = missingByBaseName[baseName(id)]
 		volume.InUse = len(volume.PublishedNodes) > 0 || volume.Resembles != ""
 
-		a.report.Unaccounted = append(a.report.Unaccounted, volume.Volume)
+		a.report.Unaccounted = append(a.report.Unaccounted, volume.ListedVolume)
 		if volume.InUse {
 			a.report.InUse = append(a.report.InUse, volume)
 		}

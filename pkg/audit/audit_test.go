@@ -156,7 +156,7 @@ func TestRun(t *testing.T) {
 		},
 		"what nothing accounts for": {
 			world: world{volumes: []string{"z", "a", "b"}, pvs: []corev1.PersistentVolume{pv("1", driverName, "a", corev1.VolumeBound)}},
-			want:  Report{Volumes: 3, PersistentVolumes: 1, Unaccounted: []Volume{{ID: "b", CapacityBytes: 1 << 30}, {ID: "z", CapacityBytes: 1 << 30}}},
+			want:  Report{Volumes: 3, PersistentVolumes: 1, Unaccounted: []ListedVolume{{ID: "b", CapacityBytes: 1 << 30}, {ID: "z", CapacityBytes: 1 << 30}}},
 		},
 		"another driver's PersistentVolume accounts for a volume, and need not be listed": {
 			world: world{volumes: []string{"a"}, pvs: []corev1.PersistentVolume{pv("1", "other", "a", corev1.VolumeBound), pv("2", "other", "b", corev1.VolumeBound)}},
@@ -197,13 +197,13 @@ func TestRun(t *testing.T) {
 					pv("2", driverName, "projects/UNSPECIFIED/zones/UNSPECIFIED/disks/2", corev1.VolumeBound),
 				},
 			},
-			want: Report{Volumes: 3, PersistentVolumes: 2, Unaccounted: []Volume{{ID: "projects/p/zones/b/disks/1", CapacityBytes: 1 << 30}}},
+			want: Report{Volumes: 3, PersistentVolumes: 2, Unaccounted: []ListedVolume{{ID: "projects/p/zones/b/disks/1", CapacityBytes: 1 << 30}}},
 		},
 		"another spelling of a handle": {
 			world: world{volumes: []string{"/GROUP/Disk"}, pvs: []corev1.PersistentVolume{pv("1", driverName, "/group/disk", "")}},
 			want: Report{
 				Volumes: 1, PersistentVolumes: 1, Missing: []PersistentVolume{{Name: "1", VolumeID: "/group/disk"}},
-				Unaccounted: []Volume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}},
+				Unaccounted: []ListedVolume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true}},
 				InUse:       []UsedVolume{{ID: "/GROUP/Disk", CapacityBytes: 1 << 30, InUse: true, Resembles: "1"}},
 			},
 		},
@@ -223,7 +223,7 @@ func TestRun(t *testing.T) {
 					claim("bound", "1", driverName, "v"), claim("unbound", uid, driverName, ""), claim("other", "2", "other", ""), claim("second", uid2, driverName, ""),
 				},
 			},
-			want: Report{Volumes: 2, UnboundClaims: 2, Unaccounted: []Volume{
+			want: Report{Volumes: 2, UnboundClaims: 2, Unaccounted: []ListedVolume{
 				{ID: "opaque", CapacityBytes: 1 << 30}, {ID: "xpvc-" + uid + "y", CapacityBytes: 1 << 30, Claim: "ns/unbound"},
 			}},
 		},
@@ -241,7 +241,7 @@ func TestRun(t *testing.T) {
 		},
 		"a token that the driver has forgotten": {
 			world: world{volumes: []string{"a", "b", "c"}, aborts: maxRestarts - 1},
-			want: Report{Volumes: 3, Unaccounted: []Volume{
+			want: Report{Volumes: 3, Unaccounted: []ListedVolume{
 				{ID: "a", CapacityBytes: 1 << 30}, {ID: "b", CapacityBytes: 1 << 30}, {ID: "c", CapacityBytes: 1 << 30},
 			}},
 		},
@@ -255,7 +255,7 @@ func TestRun(t *testing.T) {
 			want := tc.want
 			want.Driver = driverName
 			if want.Unaccounted == nil {
-				want.Unaccounted = []Volume{}
+				want.Unaccounted = []ListedVolume{}
 			}
 			if want.Missing == nil {
 				want.Missing = []PersistentVolume{}
@@ -421,7 +421,7 @@ func TestRunDoesNotCrashTheDriverTwice(t *testing.T) {
 func TestNoVolumeIsDeletedWhileItsPersistentVolumeMayStillCome(t *testing.T) {
 	t.Parallel()
 	notes := func(pending int) string {
-		return strings.Join(auditNotes(&Report{Unaccounted: []Volume{{ID: "v"}}, UnboundClaims: pending}, true), " ")
+		return strings.Join(auditNotes(&Report{Unaccounted: []ListedVolume{{ID: "v"}}, UnboundClaims: pending}, true), " ")
 	}
 	const deleteIt = "delete it in the storage system"
 	if got := notes(1); strings.Contains(got, deleteIt) || !strings.Contains(got, "Don't delete") {

@@ -15,15 +15,15 @@ type Report struct {
 	UnboundClaims int `json:"unboundClaims"`
 	// Unaccounted are the volumes whose ID no PersistentVolume has. That does not prove that they
 	// are unused.
-	Unaccounted []Volume `json:"unaccountedVolumes"`
+	Unaccounted []ListedVolume `json:"unaccountedVolumes"`
 	// InUse repeats the volumes of Unaccounted that show signs of use, together with those signs.
 	InUse []UsedVolume `json:"volumesInUse,omitempty"`
 	// Missing are the PersistentVolumes whose volume the driver does not list.
 	Missing []PersistentVolume `json:"missingVolumes"`
 }
 
-// Volume is a volume that the driver lists.
-type Volume struct {
+// ListedVolume is a volume that the driver lists.
+type ListedVolume struct {
 	ID string `json:"volumeID"`
 	// CapacityBytes is zero if the driver does not report a capacity.
 	CapacityBytes int64 `json:"capacityBytes,omitempty"`
@@ -36,7 +36,7 @@ type Volume struct {
 
 // UsedVolume is a volume with its signs of use.
 type UsedVolume struct {
-	Volume
+	ListedVolume
 	// PublishedNodes are the IDs of the nodes to which the driver has published the volume.
 	PublishedNodes []string `json:"publishedNodeIDs,omitempty"`
 	// Resembles is the name of a PersistentVolume in Report.Missing whose handle looks like another

@@ -19,9 +19,9 @@ func TestGuardsJudgeWholeAndTrimmedObjectsAlike(t *testing.T) {
 	t.Parallel()
 	settings, now := provisioning.Settings{Driver: testDriver}, time.Now()
 	judge := func(pv, twin *corev1.PersistentVolume) (guard.Action, string) {
-		factsOf := func(pv *corev1.PersistentVolume) guard.Facts {
+		factsOf := func(pv *corev1.PersistentVolume) guard.PVFacts {
 			v := guard.VolumeOf(settings, pv, pv.Spec.CSI.VolumeHandle, nil, now)
-			return guard.Facts{Settings: settings, Now: now, Volume: v, Delay: settings.DeletionDelay(pv, nil, now)}
+			return guard.PVFacts{Settings: settings, Now: now, Volume: v, Delay: settings.DeletionDelay(pv, nil, now)}
 		}
 		f := factsOf(pv)
 		if other := factsOf(twin); f.Volume.SharesData(other.Volume) {

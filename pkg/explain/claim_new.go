@@ -81,7 +81,7 @@ func (x *Explainer) explainPlan(
 
 // explainFailedPlan records that the check of that type has rejected the claim with planErr.
 func (x *Explainer) explainFailedPlan(
-	expl *ClaimExplanation, facts provisioning.Facts, checkType string, planErr error,
+	expl *ClaimExplanation, facts provisioning.PlanFacts, checkType string, planErr error,
 ) {
 	cause := planErr.Error()
 	if checkType == "NoSelector" && waits.AwaitsVelero(expl.Claim) {
@@ -103,7 +103,7 @@ func (x *Explainer) explainFailedPlan(
 
 // setSourceFinalizer sets which finalizer protects the claim's data source during the call, and
 // whether the source has it already.
-func (e *ClaimExplanation) setSourceFinalizer(facts provisioning.Facts) {
+func (e *ClaimExplanation) setSourceFinalizer(facts provisioning.PlanFacts) {
 	switch {
 	case facts.SourceClaim != nil:
 		e.SourceFinalizer = wellknown.FinalizerCloneSource
@@ -117,7 +117,7 @@ func (e *ClaimExplanation) setSourceFinalizer(facts provisioning.Facts) {
 
 // snapshotErrorMessage returns why the source snapshot could not be taken, or "" if neither the
 // VolumeSnapshot nor its VolumeSnapshotContent has an error.
-func snapshotErrorMessage(facts provisioning.Facts) string {
+func snapshotErrorMessage(facts provisioning.PlanFacts) string {
 	snapshot := facts.Snapshot
 	if snapshot != nil && snapshot.Status != nil && snapshot.Status.Error != nil {
 		return ptr.Deref(snapshot.Status.Error.Message, "")

@@ -72,10 +72,10 @@ func (x *Explainer) explainRebind(
 // readRebindFacts reads the PersistentVolumes that refer to a claim with this claim's name.
 func (x *Explainer) readRebindFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (rebind.Facts, error) {
+) (rebind.BindingFacts, error) {
 	pvNames, err := x.Reader.NamesakeNames(ctx, claim)
 	if err != nil {
-		return rebind.Facts{}, err
+		return rebind.BindingFacts{}, err
 	}
 	return x.Reader.RebindFacts(ctx, claim, class, pvNames)
 }

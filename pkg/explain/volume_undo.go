@@ -20,7 +20,7 @@ import (
 // addUndoAdvice adds the commands and notes for a volume that is kept by its delete delay, or by a
 // claim that requests it.
 func (x *Explainer) addUndoAdvice(
-	ctx context.Context, expl *VolumeExplanation, facts guard.Facts, verdict guard.Verdict,
+	ctx context.Context, expl *VolumeExplanation, facts guard.PVFacts, verdict guard.Verdict,
 ) error {
 	// requester is the claim in the deleted claim's namespace that requests the volume, or nil.
 	requester := verdict.Claim
@@ -70,7 +70,7 @@ func (x *Explainer) addUndoAdvice(
 
 // noteRequestsFromOtherNamespaces adds a note for each claim that requests the volume from outside
 // the deleted claim's namespace. Such a claim doesn't prevent the deletion.
-func (e *VolumeExplanation) noteRequestsFromOtherNamespaces(pv *corev1.PersistentVolume, facts guard.Facts) {
+func (e *VolumeExplanation) noteRequestsFromOtherNamespaces(pv *corev1.PersistentVolume, facts guard.PVFacts) {
 	for _, claim := range facts.Asking {
 		if claim.Namespace == pv.Spec.ClaimRef.Namespace {
 			continue

@@ -59,11 +59,11 @@ func TestCacheThatCatchesUpReplacesARunningList(t *testing.T) {
 	t.Parallel()
 	for name, find := range map[string]func(context.Context, *Reader) (bool, error){
 		"twins": func(ctx context.Context, r *Reader) (bool, error) {
-			twins, err := r.CurrentSharing(ctx, provisioning.Volume{Handle: "h"})
+			twins, err := r.CurrentSharing(ctx, provisioning.BackingVolume{Handle: "h"})
 			return len(twins) == 1, err
 		},
 		"released twins": func(ctx context.Context, r *Reader) (bool, error) {
-			twins, err := r.CurrentReleasedSharing(ctx, provisioning.Volume{Handle: "h"})
+			twins, err := r.CurrentReleasedSharing(ctx, provisioning.BackingVolume{Handle: "h"})
 			return len(twins) == 1, err
 		},
 		"namesakes": func(ctx context.Context, r *Reader) (bool, error) {

@@ -20,7 +20,7 @@ import (
 // of the result, such as SourceErr.
 func (r *Reader) Facts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
-) provisioning.Facts {
+) provisioning.PlanFacts {
 	facts := r.cachedFacts(claim, class, where)
 	if facts.TranslateErr != nil || facts.SourceErr != nil {
 		return facts
@@ -51,7 +51,7 @@ func (r *Reader) ServedClass(name string) *storagev1.StorageClass {
 // CapacityFacts is like Facts, but reads only what provisioning.CapacityRequest needs.
 func (r *Reader) CapacityFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
-) provisioning.Facts {
+) provisioning.PlanFacts {
 	facts := r.cachedFacts(claim, class, where)
 	if r.Settings.GrowToSourceSize && facts.SourceErr == nil {
 		r.readSource(ctx, &facts)
@@ -63,8 +63,8 @@ func (r *Reader) CapacityFacts(
 // cachedFacts returns the facts that are known without a request to the API server.
 func (r *Reader) cachedFacts(
 	claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, where provisioning.Placement,
-) provisioning.Facts {
-	facts := provisioning.Facts{
+) provisioning.PlanFacts {
+	facts := provisioning.PlanFacts{
 		Claim:        claim,
 		Class:        class,
 		SelectedNode: where.Node,
@@ -79,7 +79,7 @@ func (r *Reader) cachedFacts(
 
 // readTopology sets facts.Requirement. For a clone, it considers the node affinity of the source
 // volume only if readSource was called first.
-func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, where provisioning.Placement) {
+func (r *Reader) readTopology(ctx context.Context, facts *provisioning.PlanFacts, where provisioning.Placement) {
 	if r.Topologies == nil || facts.TranslateErr != nil {
 		return
 	}
@@ -91,7 +91,7 @@ func (r *Reader) readTopology(ctx context.Context, facts *provisioning.Facts, wh
 }
 
 // isGranted reports whether the data source needs no ReferenceGrant or has one.
-func (r *Reader) isGranted(facts *provisioning.Facts) (bool, error) {
+func (r *Reader) isGranted(facts *provisioning.PlanFacts) (bool, error) {
 	if !facts.Source.NeedsGrant(facts.Claim.Namespace) {
 		return true, nil
 	}
@@ -100,7 +100,7 @@ func (r *Reader) isGranted(facts *provisioning.Facts) (bool, error) {
 }
 
 // readSource reads the data source, unless a required ReferenceGrant is missing or unreadable.
-func (r *Reader) readSource(ctx context.Context, facts *provisioning.Facts) {
+func (r *Reader) readSource(ctx context.Context, facts *provisioning.PlanFacts) {
 	if facts.Granted, facts.GrantErr = r.isGranted(facts); !facts.Granted {
 		return
 	}
@@ -115,7 +115,7 @@ func (r *Reader) readSource(ctx context.Context, facts *provisioning.Facts) {
 }
 
 // readSnapshot reads the source VolumeSnapshot and, if it is bound, its VolumeSnapshotContent.
-func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.Facts) {
+func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.PlanFacts) {
 	snapshots := r.Snapshots.SnapshotV1()
 	facts.Snapshot, facts.ContentErr = snapshotOrNil(
 		snapshots.VolumeSnapshots(facts.Source.Namespace).Get(ctx, facts.Source.Name, metav1.GetOptions{}))
@@ -128,7 +128,7 @@ func (r *Reader) readSnapshot(ctx context.Context, facts *provisioning.Facts) {
 }
 
 // readSourceClaim reads the claim that is to be cloned and, if it has one, its PersistentVolume.
-func (r *Reader) readSourceClaim(ctx context.Context, facts *provisioning.Facts) {
+func (r *Reader) readSourceClaim(ctx context.Context, facts *provisioning.PlanFacts) {
 	facts.SourceClaim = r.Cache.Claim(facts.Source.Namespace, facts.Source.Name)
 	if facts.SourceClaim == nil {
 		// The cache may not have the claim yet, so ask the API server.
@@ -145,7 +145,7 @@ func (r *Reader) readSourceClaim(ctx context.Context, facts *provisioning.Facts)
 }
 
 // translateSource replaces a PersistentVolume of an in-tree plugin with its CSI form.
-func (r *Reader) translateSource(facts *provisioning.Facts) {
+func (r *Reader) translateSource(facts *provisioning.PlanFacts) {
 	pv := facts.SourcePV
 	if pv == nil || pv.Spec.CSI != nil || r.Translator == nil || !r.Translator.IsMigratable(pv) {
 		return

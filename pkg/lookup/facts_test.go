@@ -96,7 +96,7 @@ func TestFoundSnapshot(t *testing.T) {
 			if snapshot != nil || !errors.Is(err, tc.want) {
 				t.Errorf("snapshot %v, error %v, want %v", snapshot, err, tc.want)
 			}
-			if (provisioning.Facts{ContentErr: err}).Unread() {
+			if (provisioning.PlanFacts{ContentErr: err}).Unread() {
 				t.Error("the facts are reported as unread")
 			}
 		})

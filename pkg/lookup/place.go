@@ -15,7 +15,7 @@ import (
 
 // checkSourceReach sets facts.SourceOutOfReach if the selected node does not satisfy the node affinity
 // of the PersistentVolume to clone. After an error, the answer is unknown and the field is false.
-func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.Facts) error {
+func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.PlanFacts) error {
 	if r.Topologies == nil || facts.SelectedNode == "" || facts.SourcePV == nil || facts.SourcePV.Spec.NodeAffinity == nil {
 		return nil
 	}
@@ -31,7 +31,7 @@ func (r *Reader) checkSourceReach(ctx context.Context, facts *provisioning.Facts
 func (r *Reader) LocateSource(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim,
 ) (provisioning.SourcePlace, error) {
-	facts := provisioning.Facts{Claim: claim, SelectedNode: r.Node}
+	facts := provisioning.PlanFacts{Claim: claim, SelectedNode: r.Node}
 	facts.Source, facts.SourceErr = source.Of(claim, r.Settings.CrossNamespace)
 	// A snapshot can have a location. The source of a clone has one only if the driver has topology.
 	if hasPlace := facts.Source.Kind == source.Snapshot ||
@@ -47,8 +47,8 @@ func (r *Reader) LocateSource(
 	return facts.SourcePlace(), nil
 }
 
-// readSourcePlace reads the facts that Facts.SourcePlace needs.
-func (r *Reader) readSourcePlace(ctx context.Context, facts *provisioning.Facts) error {
+// readSourcePlace reads the facts that PlanFacts.SourcePlace needs.
+func (r *Reader) readSourcePlace(ctx context.Context, facts *provisioning.PlanFacts) error {
 	if granted, err := r.isGranted(facts); !granted {
 		return cmp.Or(err, errors.New("no ReferenceGrant allows its use"))
 	}

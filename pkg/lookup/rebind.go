@@ -62,11 +62,11 @@ func (r *Reader) listNamesakes(ctx context.Context) (nameIndex, error) {
 }
 
 // RebindFacts reads the named PersistentVolumes from the API server, and then the claim.
-// Facts.Claim is nil if the claim is gone. If names is empty, it sends no request.
+// BindingFacts.Claim is nil if the claim is gone. If names is empty, it sends no request.
 func (r *Reader) RebindFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, names []string,
-) (facts rebind.Facts, err error) {
-	facts = rebind.Facts{Settings: r.Settings, Claim: claim, Class: class}
+) (facts rebind.BindingFacts, err error) {
+	facts = rebind.BindingFacts{Settings: r.Settings, Claim: claim, Class: class}
 	if len(names) == 0 {
 		return facts, nil
 	}
@@ -90,7 +90,7 @@ func (r *Reader) RebindFacts(
 // DecideRebind calls rebind.Decide. If the decision depends on the age of the namespace, it reads
 // the namespace, sets facts.NamespaceCreated and decides again. If that read fails, it returns the
 // provisional decision together with the error.
-func (r *Reader) DecideRebind(ctx context.Context, facts *rebind.Facts) (decision rebind.Decision, err error) {
+func (r *Reader) DecideRebind(ctx context.Context, facts *rebind.BindingFacts) (decision rebind.Decision, err error) {
 	if decision = rebind.Decide(*facts); !decision.NeedsNamespace {
 		return decision, nil
 	}

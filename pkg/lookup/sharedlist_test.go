@@ -58,7 +58,7 @@ func TestListAfterATakeoverKeepsOnlyWhatTheCacheLacks(t *testing.T) {
 			"same": bound("same", "1"), "changed": bound("changed", "1"), "gone": bound("gone", "1"),
 		}},
 	}
-	sought := provisioning.Volume{Handle: "h"}
+	sought := provisioning.BackingVolume{Handle: "h"}
 
 	sharing, err := r.CurrentSharing(t.Context(), sought)
 	var got []string
@@ -109,7 +109,7 @@ func TestListsAfterATakeoverSkipOtherNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if kept := list.others.Candidates(provisioning.Volume{Handle: "h"}); len(kept) != 1 || kept[0].Name != "here" {
+	if kept := list.others.Candidates(provisioning.BackingVolume{Handle: "h"}); len(kept) != 1 || kept[0].Name != "here" {
 		t.Errorf("%d PVs are copied, want only the local one", len(kept))
 	}
 	if names, err := r.NamesakeNames(t.Context(), fixture.Claim("data").Obj()); err != nil || !slices.Equal(names, []string{"here"}) {

@@ -26,30 +26,30 @@ func (r *Reader) Objects() guard.Objects {
 		Claim:         r.Cache.Claim,
 		Asking:        r.Cache.ClaimsAskingFor,
 		AttachmentsOf: r.Cache.AttachmentsOf,
-		Volume: func(pvName string) provisioning.Volume {
+		Volume: func(pvName string) provisioning.BackingVolume {
 			if pv := r.Cache.PV(pvName); pv != nil {
 				return r.VolumeOf(pv)
 			}
-			return provisioning.Volume{}
+			return provisioning.BackingVolume{}
 		},
 	}
 }
 
 // VolumeOf describes the volume of pv, including its handle, its directory and its cached class.
-func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
+func (r *Reader) VolumeOf(pv *corev1.PersistentVolume) provisioning.BackingVolume {
 	return guard.VolumeOf(r.Settings, pv, r.HandleOf(pv),
 		r.Cache.Class(storagehelpers.GetPersistentVolumeClass(pv)), time.Now())
 }
 
 // Sharing returns the volumes whose data may be erased by a DeleteVolume call for vol, including
 // vol itself. They come from the cached PersistentVolumes, and are sorted by name.
-func (r *Reader) Sharing(vol provisioning.Volume) []provisioning.Volume {
+func (r *Reader) Sharing(vol provisioning.BackingVolume) []provisioning.BackingVolume {
 	return r.volumesOf(r.cachedCandidates(vol), vol.SharesData)
 }
 
 // cachedCandidates returns the cached PersistentVolumes that have the handle of vol, or that use
 // the directory which is deleted with vol. The result may contain duplicates.
-func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentVolume {
+func (r *Reader) cachedCandidates(vol provisioning.BackingVolume) []*corev1.PersistentVolume {
 	pvs := r.Cache.PVsByHandle(vol.Handle)
 	if vol.Directory.Known {
 		pvs = append(pvs, r.Cache.PVsByPath(vol.Directory.Path)...)
@@ -60,7 +60,7 @@ func (r *Reader) cachedCandidates(vol provisioning.Volume) []*corev1.PersistentV
 // ReleasedSharing looks in the opposite direction from Sharing. It returns the volumes whose deletion
 // may have begun (deletions.MayHaveBegun), and may erase the data of vol. It is fast even
 // if thousands of bound volumes share one directory.
-func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume {
+func (r *Reader) ReleasedSharing(vol provisioning.BackingVolume) []provisioning.BackingVolume {
 	pvs := r.Cache.PVsByHandle(vol.Handle)
 	if vol.Directory.Path != "" {
 		pvs = append(pvs, r.Cache.ReleasedPVsByPath(vol.Directory.Path)...)
@@ -68,9 +68,9 @@ func (r *Reader) ReleasedSharing(vol provisioning.Volume) []provisioning.Volume 
 	return r.filterReleasedSharing(vol, pvs)
 }
 
-func (r *Reader) filterReleasedSharing(vol provisioning.Volume, pvs []*corev1.PersistentVolume) []provisioning.Volume {
+func (r *Reader) filterReleasedSharing(vol provisioning.BackingVolume, pvs []*corev1.PersistentVolume) []provisioning.BackingVolume {
 	released := slices.DeleteFunc(pvs, func(pv *corev1.PersistentVolume) bool { return !deletions.MayHaveBegun(pv) })
-	return r.volumesOf(released, func(other provisioning.Volume) bool { return other.SharesData(vol) })
+	return r.volumesOf(released, func(other provisioning.BackingVolume) bool { return other.SharesData(vol) })
 }
 
 // MayShareData reports whether pv could share data with a volume that this process deletes.
@@ -86,8 +86,8 @@ func (r *Reader) MayShareData(pv *corev1.PersistentVolume) bool {
 // volumesOf returns the volumes of pvs for which both MayShareData and matches are true, sorted by
 // name and without duplicates. It modifies the slice pvs.
 func (r *Reader) volumesOf(
-	pvs []*corev1.PersistentVolume, matches func(provisioning.Volume) bool,
-) (found []provisioning.Volume) {
+	pvs []*corev1.PersistentVolume, matches func(provisioning.BackingVolume) bool,
+) (found []provisioning.BackingVolume) {
 	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
 	for _, pv := range slices.CompactFunc(pvs, func(a, b *corev1.PersistentVolume) bool { return a.Name == b.Name }) {
 		if other := r.VolumeOf(pv); matches(other) && r.MayShareData(pv) {
@@ -100,7 +100,7 @@ func (r *Reader) volumesOf(
 // CurrentSharing is like Sharing, but is also correct after a start or a change of leader, when the
 // cache may lack the last writes of the previous process. Until the cache has caught up, the
 // volumes come from one list of all PersistentVolumes, which the callers share.
-func (r *Reader) CurrentSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
+func (r *Reader) CurrentSharing(ctx context.Context, vol provisioning.BackingVolume) ([]provisioning.BackingVolume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
 	case err != nil:
@@ -118,7 +118,7 @@ func (r *Reader) CurrentSharing(ctx context.Context, vol provisioning.Volume) ([
 
 // CurrentReleasedSharing is like ReleasedSharing, but uses the shared list until the cache has
 // caught up, as CurrentSharing does.
-func (r *Reader) CurrentReleasedSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
+func (r *Reader) CurrentReleasedSharing(ctx context.Context, vol provisioning.BackingVolume) ([]provisioning.BackingVolume, error) {
 	listed, err := r.listedVolumes(ctx)
 	switch {
 	case err != nil:
@@ -133,7 +133,7 @@ func (r *Reader) CurrentReleasedSharing(ctx context.Context, vol provisioning.Vo
 
 // LiveSharing is like CurrentSharing, but then reads each PersistentVolume from the API server. It
 // leaves out the PersistentVolume of vol itself.
-func (r *Reader) LiveSharing(ctx context.Context, vol provisioning.Volume) ([]provisioning.Volume, error) {
+func (r *Reader) LiveSharing(ctx context.Context, vol provisioning.BackingVolume) ([]provisioning.BackingVolume, error) {
 	current, err := r.CurrentSharing(ctx, vol)
 	if err != nil {
 		return nil, err
@@ -164,8 +164,8 @@ func (r *Reader) LiveSharing(ctx context.Context, vol provisioning.Volume) ([]pr
 // readSharing reads the named PersistentVolumes from the API server, and returns the volumes whose
 // data DeleteVolume for vol may erase.
 func (r *Reader) readSharing(
-	ctx context.Context, vol provisioning.Volume, names []string,
-) ([]provisioning.Volume, error) {
+	ctx context.Context, vol provisioning.BackingVolume, names []string,
+) ([]provisioning.BackingVolume, error) {
 	var pvs []*corev1.PersistentVolume
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -184,7 +184,7 @@ func (r *Reader) readSharing(
 // LiveSharing, it reads them from the API server.
 func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1.PersistentVolume, error) {
 	// The placeholder in the field PV makes LiveSharing leave out the PersistentVolume named except.
-	sharing, err := r.LiveSharing(ctx, provisioning.Volume{Name: except, Handle: handle, PV: &corev1.PersistentVolume{}})
+	sharing, err := r.LiveSharing(ctx, provisioning.BackingVolume{Name: except, Handle: handle, PV: &corev1.PersistentVolume{}})
 	var others []*corev1.PersistentVolume
 	for _, other := range sharing {
 		others = append(others, other.PV)
@@ -194,7 +194,7 @@ func (r *Reader) OtherPVs(ctx context.Context, handle, except string) ([]*corev1
 
 // CheckVolumeUnused returns an error if another volume may need the data of vol, which has no
 // PersistentVolume. It checks the cache first, and then the API server.
-func (r *Reader) CheckVolumeUnused(ctx context.Context, vol provisioning.Volume) error {
+func (r *Reader) CheckVolumeUnused(ctx context.Context, vol provisioning.BackingVolume) error {
 	if err := provisioning.CheckUnused(vol, r.Sharing(vol)); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func classesOf(driver string, all []storagev1.StorageClass) []storagev1.StorageC
 }
 
 // checkClasses adds one check for each distinct problem of the driver's classes.
-func (r *Report) checkClasses(settings Settings, facts Facts) {
+func (r *Report) checkClasses(settings Settings, facts ClusterFacts) {
 	if facts.ClassesErr != nil {
 		return // checkRights reports the error.
 	}
@@ -101,7 +101,7 @@ func (r *Report) addClassProblem(problem classProblem, classNames []string, allC
 }
 
 // firstProblem returns the first problem of a class, or the zero value if the class has none.
-func (s Settings) firstProblem(class *storagev1.StorageClass, facts Facts) classProblem {
+func (s Settings) firstProblem(class *storagev1.StorageClass, facts ClusterFacts) classProblem {
 	if err := rebind.CheckClass(class); err != nil {
 		return classProblem{checkType: checkTypeClasses, text: err.Error()}
 	}
@@ -136,7 +136,7 @@ func validateParameters(class *storagev1.StorageClass) error {
 
 // nodeSelectionProblem returns what keeps a node from being selected for the PVCs of a class, or
 // the zero value if nothing does.
-func (s Settings) nodeSelectionProblem(class *storagev1.StorageClass, facts Facts) classProblem {
+func (s Settings) nodeSelectionProblem(class *storagev1.StorageClass, facts ClusterFacts) classProblem {
 	bindsImmediately := !provisioning.WaitsForConsumer(class)
 	needsOtherPublisher := !bindsImmediately && s.lacksCapacityPublishing(facts)
 
@@ -166,7 +166,7 @@ func (s Settings) nodeSelectionProblem(class *storagev1.StorageClass, facts Fact
 
 // lacksCapacityPublishing reports whether the scheduler waits for CSIStorageCapacity objects that
 // this sidecar does not publish. Something else may publish them.
-func (s Settings) lacksCapacityPublishing(facts Facts) bool {
+func (s Settings) lacksCapacityPublishing(facts ClusterFacts) bool {
 	schedulerNeedsCapacity := facts.CSIDriver != nil && ptr.Deref(facts.CSIDriver.Spec.StorageCapacity, false)
 	return schedulerNeedsCapacity && !s.Capacity
 }

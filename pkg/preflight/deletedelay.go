@@ -12,7 +12,7 @@ import (
 
 // checkReusedDirectories warns of each class in which a new PVC can get the directory of a deleted
 // PVC while the delete delay still keeps the old files.
-func (r *Report) checkReusedDirectories(settings Settings, facts Facts) {
+func (r *Report) checkReusedDirectories(settings Settings, facts ClusterFacts) {
 	for _, class := range classesOf(settings.Driver, facts.Classes) {
 		parameter := directory.ReusedBy(class.Parameters)
 		if parameter != "" && locate.Delays(&class, settings.deleteDelay) {
@@ -27,7 +27,7 @@ func (r *Report) checkReusedDirectories(settings Settings, facts Facts) {
 
 // checkPendingMigration warns of what is not in force while external-provisioner still serves the
 // driver: the delete delays of the classes, and crash safety.
-func (r *Report) checkPendingMigration(settings Settings, facts Facts) {
+func (r *Report) checkPendingMigration(settings Settings, facts ClusterFacts) {
 	runsExternalProvisioner := settings.leadership(facts).RunsOriginal(settings.deployed)
 	if !runsExternalProvisioner {
 		return

@@ -5,7 +5,7 @@
 // The code uses these terms:
 //
 //   - Settings are what the sidecar's arguments and its driver's capabilities ask for.
-//   - Facts are the objects and errors that the API server has returned.
+//   - ClusterFacts are the objects and errors that the API server has returned.
 //   - A Check is one row of the Report. Its impact is what it means for the Report's two verdicts:
 //     whether the sidecar works, and whether it is crash-safe.
 //   - The caller is the user who runs the command. The caller's permissions usually differ from
@@ -22,7 +22,7 @@
 //  3. sidecar.go finds the sidecar in the workload, and validates its arguments.
 //  4. driver.go finds the driver's name and, if possible, its capabilities.
 //  5. settings.go derives the Settings from the arguments and the driver.
-//  6. read.go reads the Facts, which facts.go declares.
+//  6. read.go reads the ClusterFacts, which facts.go declares.
 //  7. evaluate.go runs the checks that the topics below describe.
 //  8. report.go collects the checks and the verdicts, and impact.go links the two.
 //  9. output.go prints the result.

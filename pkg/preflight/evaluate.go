@@ -1,6 +1,6 @@
 package preflight
 
-// This file is the entry point of the checks that compare the sidecar's Settings with the Facts
+// This file is the entry point of the checks that compare the sidecar's Settings with the ClusterFacts
 // from the cluster. None of those checks makes an API request.
 
 import (
@@ -13,7 +13,7 @@ import (
 
 // Evaluate adds the checks for a sidecar with these settings in a cluster with these facts, and
 // sets the two verdicts.
-func (r *Report) Evaluate(settings Settings, facts Facts) {
+func (r *Report) Evaluate(settings Settings, facts ClusterFacts) {
 	// Both verdicts start at Yes, unless an earlier check has already made them worse.
 	r.Works.keepWorst(Yes, "")
 	r.CrashSafe.keepWorst(Yes, "")
@@ -46,7 +46,7 @@ func (r *Report) Evaluate(settings Settings, facts Facts) {
 
 // checkCSIDriver checks that the driver's CSIDriver object exists, and that it makes the scheduler
 // use the storage capacity that the sidecar publishes.
-func (r *Report) checkCSIDriver(settings Settings, facts Facts) {
+func (r *Report) checkCSIDriver(settings Settings, facts ClusterFacts) {
 	const checkType = "CSIDriver"
 
 	switch {
@@ -68,7 +68,7 @@ func (r *Report) checkCSIDriver(settings Settings, facts Facts) {
 
 // hasDelayedBindingClass reports whether a StorageClass of the driver has the binding mode
 // WaitForFirstConsumer.
-func hasDelayedBindingClass(settings Settings, facts Facts) bool {
+func hasDelayedBindingClass(settings Settings, facts ClusterFacts) bool {
 	for _, class := range classesOf(settings.Driver, facts.Classes) {
 		if provisioning.WaitsForConsumer(&class) {
 			return true

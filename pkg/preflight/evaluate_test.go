@@ -23,14 +23,14 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
-func healthy() (Settings, Facts) {
+func healthy() (Settings, ClusterFacts) {
 	s := Settings{
 		Driver: "d", Snapshots: true, CrossNamespace: true, LeaderElection: true, OperationLeases: true, Capacity: true, Namespace: "ns", Lease: "d",
 		Pod: "p", PodNamespace: "ns", Port: "8080", DrainTimeout: 20 * time.Second,
 	}
 	yes, grace := true, int64(40)
 	probe := &corev1.Probe{HTTPGet: &corev1.HTTPGetAction{Port: intstr.FromString("http")}}
-	return s, Facts{
+	return s, ClusterFacts{
 		User: "system:serviceaccount:ns:sa", Rights: []Rights{{requiredRole: s.baseRole()}}, Nodes: 2,
 		Classes:   []storagev1.StorageClass{{Name: "c", Provisioner: "d"}},
 		CSIDriver: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{StorageCapacity: &yes}}, Lease: &coordinationv1.Lease{},
@@ -40,7 +40,7 @@ func healthy() (Settings, Facts) {
 	}
 }
 
-func healthyWorkload() (Settings, Facts) {
+func healthyWorkload() (Settings, ClusterFacts) {
 	s, f := healthy()
 	s.Workload = &workload.Workload{Pod: f.Pod}
 	s.Sidecar = &workload.Sidecar{Pod: f.Pod, Container: &f.Pod.Spec.Containers[0], Env: &workload.Environment{}}
@@ -57,47 +57,50 @@ func TestEvaluate(t *testing.T) {
 	missing := apierrors.NewNotFound(schema.GroupResource{}, "x")
 	holder := "old_1"
 	for name, tc := range map[string]struct {
-		change func(*Settings, *Facts)
+		change func(*Settings, *ClusterFacts)
 		want   Check // Message is a part of it
 	}{
 		"all is well": {},
-		"no right":    {func(_ *Settings, f *Facts) { f.Rights[0].Denied = []string{"create persistentvolumes"} }, Check{"Rights", Failed, "not allowed to create persistentvolumes. As a result, nothing is provisioned"}},
-		"no right that is optional": {func(s *Settings, f *Facts) {
+		"no right":    {func(_ *Settings, f *ClusterFacts) { f.Rights[0].Denied = []string{"create persistentvolumes"} }, Check{"Rights", Failed, "not allowed to create persistentvolumes. As a result, nothing is provisioned"}},
+		"no right that is optional": {func(s *Settings, f *ClusterFacts) {
 			f.Rights = []Rights{{file: "f", kind: kindRole, namespace: "ns", ifDenied: noClaimUpdates, Denied: []string{"get x"}}}
 		}, Check{"Rights", Warning, "in namespace ns: not allowed to get x."}},
-		"rights that are unknown": {func(_ *Settings, f *Facts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
-		"somebody else's rights":  {func(_ *Settings, f *Facts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
-		"a default class that rebinds": {func(_ *Settings, f *Facts) {
+		"rights that are unknown": {func(_ *Settings, f *ClusterFacts) { f.Rights[0].Err = errors.New("away") }, Check{"Rights", Unknown, "away"}},
+		"somebody else's rights":  {func(_ *Settings, f *ClusterFacts) { f.User = "me" }, Check{"Rights", Warning, "--as=system:serviceaccount:"}},
+		"a default class that rebinds": {func(_ *Settings, f *ClusterFacts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true", wellknown.AnnDeleteDelay: "1h", "storageclass.kubernetes.io/is-default-class": "true"}
 		}, Check{"StorageClasses", Warning, "use a separate class"}},
-		"a delay beside a reused directory": {func(_ *Settings, f *Facts) {
+		"a delay beside a reused directory": {func(_ *Settings, f *ClusterFacts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnDeleteDelay: "1h"}
 			f.Classes[0].Parameters = map[string]string{"server": "nas", "subDir": "team"}
 		}, Check{"StorageClasses", Warning, "for new PVCs, use a class whose"}},
-		"nothing to rebind": {func(_ *Settings, f *Facts) {
+		"nothing to rebind": {func(_ *Settings, f *ClusterFacts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "always"}
 		}, Check{"StorageClasses", Warning, "deleted with their PVCs"}},
-		"a misspelled rebind": {func(_ *Settings, f *Facts) {
+		"a misspelled rebind": {func(_ *Settings, f *ClusterFacts) {
 			f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "yes", wellknown.AnnDeleteDelay: "1h"}
 		}, Check{"StorageClasses", Failed, `is "yes"`}},
-		"no snapshots":           {func(_ *Settings, f *Facts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
-		"no attributes classes":  {func(s *Settings, f *Facts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
-		"no grants":              {func(_ *Settings, f *Facts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
-		"kinds that are unknown": {func(_ *Settings, f *Facts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
-		"no CSIDriver":           {func(_ *Settings, f *Facts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
-		"capacity for nobody":    {func(_ *Settings, f *Facts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
-		"no capacity for the scheduler": {func(s *Settings, f *Facts) {
+		"no snapshots":           {func(_ *Settings, f *ClusterFacts) { f.NoSnapshots = true }, Check{"CustomResources", Warning, "does not serve VolumeSnapshot"}},
+		"no attributes classes":  {func(s *Settings, f *ClusterFacts) { s.Modify, f.NoAttributesClasses = true, true }, Check{"CustomResources", Warning, "does not serve VolumeAttributesClass"}},
+		"no grants":              {func(_ *Settings, f *ClusterFacts) { f.NoGrants = true }, Check{"CustomResources", Failed, "does not serve ReferenceGrant"}},
+		"kinds that are unknown": {func(_ *Settings, f *ClusterFacts) { f.KindsErr = errors.New("away") }, Check{"CustomResources", Unknown, "away"}},
+		"no CSIDriver":           {func(_ *Settings, f *ClusterFacts) { f.CSIDriverErr = missing }, Check{"CSIDriver", Warning, "no CSIDriver object d"}},
+		"capacity for nobody":    {func(_ *Settings, f *ClusterFacts) { f.CSIDriver.Spec.StorageCapacity = nil }, Check{"CSIDriver", Warning, "spec.storageCapacity"}},
+		"no capacity for the scheduler": {func(s *Settings, f *ClusterFacts) {
 			s.Capacity = false
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
 		}, Check{"StorageClasses", Failed, "first repeat this check with --enable-capacity"}},
-		"no nodes":                 {func(s *Settings, f *Facts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "not registered on any node"}},
-		"a leader beside":          {func(s *Settings, f *Facts) { s.LeaderElection = false; f.Lease.Spec.HolderIdentity = &holder }, Check{"LeaderLease", Failed, "old_1 holds Lease ns/d"}},
-		"a lease that is unknown":  {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("no right") }, Check{"LeaderLease", Unknown, "no right"}},
-		"a short grace period":     {func(s *Settings, _ *Facts) { s.DrainTimeout = time.Minute }, Check{"Pod", Warning, "at least 70"}},
-		"no server for the probes": {func(s *Settings, f *Facts) { s.Port = ""; f.Pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{} }, Check{"Pod", Failed, "add --http-endpoint=:8080"}},
-		"no readiness":             {func(_ *Settings, f *Facts) { f.Pod.Spec.Containers[0].ReadinessProbe = nil }, Check{"Pod", Warning, "no readinessProbe"}},
-		"a pod of something else":  {func(_ *Settings, f *Facts) { f.Pod.Spec.Containers[0].Name = "x" }, Check{"Pod", Unknown, "its probes are not checked"}},
-		"a pod that is unknown":    {func(_ *Settings, f *Facts) { f.PodErr = errors.New("no right") }, Check{"Pod", Unknown, "no right"}},
+		"no nodes":                {func(s *Settings, f *ClusterFacts) { s.Topology, f.Nodes = true, 0 }, Check{"CSINodes", Failed, "not registered on any node"}},
+		"a leader beside":         {func(s *Settings, f *ClusterFacts) { s.LeaderElection = false; f.Lease.Spec.HolderIdentity = &holder }, Check{"LeaderLease", Failed, "old_1 holds Lease ns/d"}},
+		"a lease that is unknown": {func(_ *Settings, f *ClusterFacts) { f.LeaseErr = errors.New("no right") }, Check{"LeaderLease", Unknown, "no right"}},
+		"a short grace period":    {func(s *Settings, _ *ClusterFacts) { s.DrainTimeout = time.Minute }, Check{"Pod", Warning, "at least 70"}},
+		"no server for the probes": {func(s *Settings, f *ClusterFacts) {
+			s.Port = ""
+			f.Pod.Spec.Containers[0].ReadinessProbe = &corev1.Probe{}
+		}, Check{"Pod", Failed, "add --http-endpoint=:8080"}},
+		"no readiness":            {func(_ *Settings, f *ClusterFacts) { f.Pod.Spec.Containers[0].ReadinessProbe = nil }, Check{"Pod", Warning, "no readinessProbe"}},
+		"a pod of something else": {func(_ *Settings, f *ClusterFacts) { f.Pod.Spec.Containers[0].Name = "x" }, Check{"Pod", Unknown, "its probes are not checked"}},
+		"a pod that is unknown":   {func(_ *Settings, f *ClusterFacts) { f.PodErr = errors.New("no right") }, Check{"Pod", Unknown, "no right"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -137,7 +140,7 @@ func TestEachShippedRightIsAskedFor(t *testing.T) {
 	t.Parallel()
 	central := Settings{OperationLeases: true, LeaderElection: true, Topology: true, Snapshots: true, Attachments: true, Modify: true, Capacity: true, CrossNamespace: true}
 	node := Settings{Driver: "d", Node: true, NodeImmediate: true, NodeCleanup: true}
-	f := Facts{Classes: []storagev1.StorageClass{classWithSecret("d", "ns", "s")}}
+	f := ClusterFacts{Classes: []storagev1.StorageClass{classWithSecret("d", "ns", "s")}}
 	f.Classes[0].Annotations = map[string]string{wellknown.AnnRebind: "true"}
 	asked := map[string]bool{}
 	for _, n := range append(central.requiredRoles(f), node.requiredRoles(f)...) {
@@ -190,73 +193,73 @@ func TestAnswers(t *testing.T) {
 	quota := apierrors.NewForbidden(schema.GroupResource{}, "x", errors.New("exceeded quota"))
 	refused := apierrors.NewForbidden(schema.GroupResource{}, "x", errors.New("no right"))
 	for name, tc := range map[string]struct {
-		change           func(*Settings, *Facts)
+		change           func(*Settings, *ClusterFacts)
 		works, crashSafe Verdict
 	}{
-		"all is well":                {func(*Settings, *Facts) {}, Yes, Yes},
-		"no service account":         {func(_ *Settings, f *Facts) { f.accountErr = missing }, No, Yes},
-		"no ConfigMap":               {func(s *Settings, _ *Facts) { s.Sidecar.Env.Missing = []error{missing} }, No, Yes},
-		"no token":                   {func(_ *Settings, f *Facts) { f.Pod.Spec.AutomountServiceAccountToken = new(false) }, No, Yes},
-		"no name of the driver":      {func(s *Settings, _ *Facts) { s.Driver = "" }, Undecided, Yes},
-		"classes cannot be read":     {func(_ *Settings, f *Facts) { f.ClassesErr = errors.New("no right") }, Undecided, Yes},
-		"no answer to the dry run":   {func(_ *Settings, f *Facts) { f.leaseDryRunErr = errors.New("away") }, Yes, Undecided},
-		"a quota, the lease exists":  {func(_ *Settings, f *Facts) { f.leaseDryRunErr = quota }, Yes, No},
-		"a quota, there is no lease": {func(_ *Settings, f *Facts) { f.leaseDryRunErr, f.LeaseErr = quota, missing }, No, No},
-		"an account without tokens": {func(_ *Settings, f *Facts) {
+		"all is well":                {func(*Settings, *ClusterFacts) {}, Yes, Yes},
+		"no service account":         {func(_ *Settings, f *ClusterFacts) { f.accountErr = missing }, No, Yes},
+		"no ConfigMap":               {func(s *Settings, _ *ClusterFacts) { s.Sidecar.Env.Missing = []error{missing} }, No, Yes},
+		"no token":                   {func(_ *Settings, f *ClusterFacts) { f.Pod.Spec.AutomountServiceAccountToken = new(false) }, No, Yes},
+		"no name of the driver":      {func(s *Settings, _ *ClusterFacts) { s.Driver = "" }, Undecided, Yes},
+		"classes cannot be read":     {func(_ *Settings, f *ClusterFacts) { f.ClassesErr = errors.New("no right") }, Undecided, Yes},
+		"no answer to the dry run":   {func(_ *Settings, f *ClusterFacts) { f.leaseDryRunErr = errors.New("away") }, Yes, Undecided},
+		"a quota, the lease exists":  {func(_ *Settings, f *ClusterFacts) { f.leaseDryRunErr = quota }, Yes, No},
+		"a quota, there is no lease": {func(_ *Settings, f *ClusterFacts) { f.leaseDryRunErr, f.LeaseErr = quota, missing }, No, No},
+		"an account without tokens": {func(_ *Settings, f *ClusterFacts) {
 			f.account = &corev1.ServiceAccount{AutomountServiceAccountToken: new(false)}
 		}, No, Yes},
-		"the lease of a former leader": {func(s *Settings, f *Facts) {
+		"the lease of a former leader": {func(s *Settings, f *ClusterFacts) {
 			s.LeaderElection, s.deployed.Options.Election.Enabled, f.now = false, false, time.Now()
 			f.Lease.Spec = coordinationv1.LeaseSpec{HolderIdentity: new("old"), RenewTime: &metav1.MicroTime{Time: f.now.Add(-time.Hour)}}
 		}, Yes, Yes},
-		"probes of another container": {func(s *Settings, f *Facts) {
+		"probes of another container": {func(s *Settings, f *ClusterFacts) {
 			s.Port = ""
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "livenessprobe", Ports: []corev1.ContainerPort{{ContainerPort: 8080}}})
 		}, Yes, Yes},
-		"pods cannot be read":            {func(s *Settings, _ *Facts) { s.deployed.PodsErr = errors.New("no right") }, Undecided, Yes},
-		"nodes cannot be read":           {func(s *Settings, f *Facts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
-		"no right to read the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = refused }, Yes, Yes},
-		"no right to read the CSIDriver, which may ask for capacity": {func(s *Settings, f *Facts) {
+		"pods cannot be read":            {func(s *Settings, _ *ClusterFacts) { s.deployed.PodsErr = errors.New("no right") }, Undecided, Yes},
+		"nodes cannot be read":           {func(s *Settings, f *ClusterFacts) { s.Topology, f.NodesErr = true, errors.New("no right") }, Undecided, Yes},
+		"no right to read the CSIDriver": {func(_ *Settings, f *ClusterFacts) { f.CSIDriverErr = refused }, Yes, Yes},
+		"no right to read the CSIDriver, which may ask for capacity": {func(s *Settings, f *ClusterFacts) {
 			s.Capacity, f.CSIDriver, f.CSIDriverErr = false, nil, refused
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
 		}, Undecided, Yes},
-		"no right to read the lease": {func(_ *Settings, f *Facts) { f.LeaseErr = refused }, Undecided, Yes},
-		"no right to read the lease of a node": {func(s *Settings, f *Facts) {
+		"no right to read the lease": {func(_ *Settings, f *ClusterFacts) { f.LeaseErr = refused }, Undecided, Yes},
+		"no right to read the lease of a node": {func(s *Settings, f *ClusterFacts) {
 			s.Node, s.NodeImmediate, s.LeaderElection, f.LeaseErr = true, true, false, refused
 			s.deployed.Options.Election.Enabled = false
 		}, Yes, Yes},
-		"no right to read the pod": {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
-		"no right to read the pod of the running sidecar": {func(s *Settings, f *Facts) {
+		"no right to read the pod": {func(s *Settings, f *ClusterFacts) { s.Sidecar, f.PodErr = nil, refused }, Undecided, Yes},
+		"no right to read the pod of the running sidecar": {func(s *Settings, f *ClusterFacts) {
 			s.Sidecar, s.LeaderElection, s.inSidecarContainer, f.PodErr = nil, false, true, refused
 		}, Yes, Yes},
-		"no answer about the pod of the running sidecar": {func(s *Settings, f *Facts) {
+		"no answer about the pod of the running sidecar": {func(s *Settings, f *ClusterFacts) {
 			s.Sidecar, s.LeaderElection, s.inSidecarContainer, f.PodErr = nil, false, true, errors.New("away")
 		}, Undecided, Yes},
-		"no answer about the CSIDriver": {func(_ *Settings, f *Facts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the lease":     {func(_ *Settings, f *Facts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
-		"no answer about the pod":       {func(s *Settings, f *Facts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
-		"capacity cannot be read": {func(s *Settings, f *Facts) {
+		"no answer about the CSIDriver": {func(_ *Settings, f *ClusterFacts) { f.CSIDriverErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the lease":     {func(_ *Settings, f *ClusterFacts) { f.LeaseErr = errors.New("away") }, Undecided, Yes},
+		"no answer about the pod":       {func(s *Settings, f *ClusterFacts) { s.Sidecar, f.PodErr = nil, errors.New("away") }, Undecided, Yes},
+		"capacity cannot be read": {func(s *Settings, f *ClusterFacts) {
 			s.Capacity, f.capacityErr = false, errors.New("no right")
 			f.Classes[0].VolumeBindingMode = new(storagev1.VolumeBindingWaitForFirstConsumer)
 		}, Undecided, Yes},
-		"a class of the in-tree plugin": {func(s *Settings, f *Facts) {
+		"a class of the in-tree plugin": {func(s *Settings, f *ClusterFacts) {
 			s.Driver, f.Classes[0].Provisioner = "ebs.csi.aws.com", "kubernetes.io/aws-ebs"
 		}, Yes, Yes},
-		"a ready standby beside a leader that is not": {func(s *Settings, f *Facts) {
+		"a ready standby beside a leader that is not": {func(s *Settings, f *ClusterFacts) {
 			leader := f.Pod.DeepCopy()
 			leader.Name, leader.Status.ContainerStatuses[0].Ready = "leader", false
 			leader.Status.ContainerStatuses[0].State.Running = &corev1.ContainerStateRunning{}
 			s.deployed.Pods, f.Lease.Spec.HolderIdentity = append(s.deployed.Pods, leader), new("leader")
 		}, Undecided, Yes},
-		"nobody leads":                            {func(_ *Settings, f *Facts) { f.now = time.Now() }, No, Yes},
-		"nobody leads, and the election is new":   {func(s *Settings, f *Facts) { s.argsOverridden, f.now = true, time.Now() }, Yes, Yes},
-		"nobody leads beside the running sidecar": {func(s *Settings, _ *Facts) { s.Sidecar, s.deployed, s.inSidecarContainer = nil, nil, true }, No, Yes},
-		"a new port with hostNetwork":             {func(s *Settings, f *Facts) { s.argsOverridden, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
-		"a new port in the arguments of another container": {func(s *Settings, f *Facts) {
+		"nobody leads":                            {func(_ *Settings, f *ClusterFacts) { f.now = time.Now() }, No, Yes},
+		"nobody leads, and the election is new":   {func(s *Settings, f *ClusterFacts) { s.argsOverridden, f.now = true, time.Now() }, Yes, Yes},
+		"nobody leads beside the running sidecar": {func(s *Settings, _ *ClusterFacts) { s.Sidecar, s.deployed, s.inSidecarContainer = nil, nil, true }, No, Yes},
+		"a new port with hostNetwork":             {func(s *Settings, f *ClusterFacts) { s.argsOverridden, f.Pod.Spec.HostNetwork = true, true }, Undecided, Yes},
+		"a new port in the arguments of another container": {func(s *Settings, f *ClusterFacts) {
 			s.argsOverridden = true
 			f.Pod.Spec.Containers = append(f.Pod.Spec.Containers, corev1.Container{Name: "d", Args: []string{"--metricsport", "8080"}})
 		}, Undecided, Yes},
-		"a socket below another name of /run": {func(s *Settings, _ *Facts) {
+		"a socket below another name of /run": {func(s *Settings, _ *ClusterFacts) {
 			s.socket, s.Sidecar.Container.VolumeMounts = "unix:///var/run/csi/socket", []corev1.VolumeMount{{MountPath: "/run/csi/"}}
 		}, Yes, Yes},
 	} {

@@ -9,10 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 )
 
-// Facts are what the checks know about the cluster. Except for the first, a failed request doesn't
+// ClusterFacts are what the checks know about the cluster. Except for the first, a failed request doesn't
 // end the command: its error is stored in the last field of its group, and becomes the result of a
 // check.
-type Facts struct {
+type ClusterFacts struct {
 	// User is the name of the user whose permissions are checked. It is empty if the API server
 	// does not reveal the name.
 	User string

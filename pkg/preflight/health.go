@@ -10,7 +10,7 @@ import (
 )
 
 // checkHealth reports the state of the workload's pods, as the command status would.
-func (r *Report) checkHealth(settings Settings, facts Facts) {
+func (r *Report) checkHealth(settings Settings, facts ClusterFacts) {
 	const withCurrentArgs = "with the current arguments, "
 	deployed := settings.deployed
 	health := settings.health(facts)
@@ -81,7 +81,7 @@ func (r *Report) warnOfFaultyPod(checkType string, deployed *locate.Deployed) {
 
 // checkRollout reports a rollout that has stalled. That matters because the other checks examine
 // the pod template, which is then not what is running.
-func (r *Report) checkRollout(settings Settings, facts Facts) {
+func (r *Report) checkRollout(settings Settings, facts ClusterFacts) {
 	rollout := settings.rollout(facts)
 	if !rollout.Stalled {
 		return
@@ -96,7 +96,7 @@ func (r *Report) checkRollout(settings Settings, facts Facts) {
 }
 
 // rollout returns the state of the workload's rollout, or the zero value if no workload is checked.
-func (s Settings) rollout(facts Facts) workload.Rollout {
+func (s Settings) rollout(facts ClusterFacts) workload.Rollout {
 	if s.deployed == nil {
 		return workload.Rollout{}
 	}
@@ -104,7 +104,7 @@ func (s Settings) rollout(facts Facts) workload.Rollout {
 }
 
 // health returns the state of the workload's pods, or the zero value if no workload is checked.
-func (s Settings) health(facts Facts) locate.Health {
+func (s Settings) health(facts ClusterFacts) locate.Health {
 	if s.deployed == nil {
 		return locate.Health{}
 	}
@@ -121,7 +121,7 @@ func (s Settings) health(facts Facts) locate.Health {
 
 // hasEssentialRights reports whether the sidecar is known to have all permissions that affect
 // whether it works.
-func (f Facts) hasEssentialRights() bool {
+func (f ClusterFacts) hasEssentialRights() bool {
 	for _, rights := range f.Rights {
 		lacksEssential := len(rights.Denied) > 0 && rights.ifDenied.impact.works != ""
 		if lacksEssential || rights.Err != nil {

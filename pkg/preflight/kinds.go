@@ -14,7 +14,7 @@ import (
 )
 
 // readKinds asks the discovery API which of the optional kinds are served.
-func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
+func (f *ClusterFacts) readKinds(ctx context.Context, client kubernetes.Interface) {
 	lacks := func(kind string, groupVersions ...string) (isMissing bool, allErrs error) {
 		for _, groupVersion := range groupVersions {
 			served, err := cluster.HasKind(ctx, client.Discovery(), groupVersion, kind)
@@ -39,7 +39,7 @@ func (f *Facts) readKinds(ctx context.Context, client kubernetes.Interface) {
 
 // checkKinds reports each kind that the sidecar needs and the API server doesn't serve. It adds no
 // check if the sidecar needs none of the optional kinds.
-func (r *Report) checkKinds(settings Settings, facts Facts) {
+func (r *Report) checkKinds(settings Settings, facts ClusterFacts) {
 	const checkType = "CustomResources"
 
 	neededByDriver := settings.Snapshots || settings.Modify
@@ -69,7 +69,7 @@ func (r *Report) checkKinds(settings Settings, facts Facts) {
 
 // missingKinds returns a consequence for each kind that is needed but not served. Each text begins
 // with the name of the kind.
-func missingKinds(settings Settings, facts Facts) []consequence {
+func missingKinds(settings Settings, facts ClusterFacts) []consequence {
 	var missing []consequence
 
 	if settings.Snapshots && facts.NoSnapshots {

@@ -46,7 +46,7 @@ func (s Settings) runsOnEveryNode() bool {
 
 // leadership returns who holds the leader lease in the namespace of the sidecar's Leases. Its
 // Holder is empty if nobody does, or if the Lease could not be read.
-func (s Settings) leadership(facts Facts) locate.Leadership {
+func (s Settings) leadership(facts ClusterFacts) locate.Leadership {
 	if s.Driver == "" {
 		// Without the driver's name, only a Lease that the workload's pods hold can be known.
 		return s.deployed.Leadership()
@@ -71,7 +71,7 @@ func (s Settings) leadership(facts Facts) locate.Leadership {
 
 // leadershipInAnyNamespace returns who leads the driver, even from another namespace than the
 // sidecar's.
-func (s Settings) leadershipInAnyNamespace(facts Facts) locate.Leadership {
+func (s Settings) leadershipInAnyNamespace(facts ClusterFacts) locate.Leadership {
 	if facts.clusterLeaders.leader.Holder != "" {
 		return facts.clusterLeaders.leader
 	}

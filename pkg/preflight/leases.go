@@ -15,7 +15,7 @@ import (
 
 // checkLeaseCreation reports what, apart from RBAC permissions, keeps the sidecar from creating the
 // Leases that it needs.
-func (r *Report) checkLeaseCreation(settings Settings, facts Facts) {
+func (r *Report) checkLeaseCreation(settings Settings, facts ClusterFacts) {
 	if election := settings.election(); election.enabled {
 		r.checkLeaderLeaseCreation(election, settings.Namespace, facts)
 	}
@@ -28,7 +28,7 @@ func (r *Report) checkLeaseCreation(settings Settings, facts Facts) {
 }
 
 // checkLeaderLeaseCreation reports what keeps the sidecar from creating the Lease of its election.
-func (r *Report) checkLeaderLeaseCreation(election leaderElection, namespace string, facts Facts) {
+func (r *Report) checkLeaderLeaseCreation(election leaderElection, namespace string, facts ClusterFacts) {
 	leaseExists := facts.Lease != nil && facts.LeaseErr == nil
 	if leaseExists {
 		return
@@ -52,7 +52,7 @@ func (r *Report) checkLeaderLeaseCreation(election leaderElection, namespace str
 
 // checkLeaseDryRun adds a check unless a Lease could be created in the namespace in a dry run.
 // ifRejected is what goes wrong if the sidecar cannot create its Lease.
-func (r *Report) checkLeaseDryRun(checkType string, ifRejected consequence, namespace string, facts Facts) {
+func (r *Report) checkLeaseDryRun(checkType string, ifRejected consequence, namespace string, facts ClusterFacts) {
 	err := facts.leaseDryRunErr
 	switch {
 	case apierrors.IsNotFound(facts.namespaceErr) || apierrors.IsNotFound(err):
@@ -70,7 +70,7 @@ func (r *Report) checkLeaseDryRun(checkType string, ifRejected consequence, name
 
 // checkLeaderLease checks that the leader lease has a valid name, and that no other sidecar would
 // serve the driver at the same time as this one. It adds at most one check.
-func (r *Report) checkLeaderLease(settings Settings, facts Facts) {
+func (r *Report) checkLeaderLease(settings Settings, facts ClusterFacts) {
 	isReported := r.checkLeaderLeasePreconditions(settings, facts)
 	if isReported {
 		return
@@ -89,7 +89,7 @@ func (r *Report) checkLeaderLease(settings Settings, facts Facts) {
 
 // checkLeaderLeasePreconditions reports the first problem that makes it pointless to ask who holds
 // the leader lease. It returns false if there is none.
-func (r *Report) checkLeaderLeasePreconditions(settings Settings, facts Facts) (isReported bool) {
+func (r *Report) checkLeaderLeasePreconditions(settings Settings, facts ClusterFacts) (isReported bool) {
 	const checkType = "LeaderLease"
 
 	// settings.LeaderElection is only the flag --leader-election. election.enabled is also true if
@@ -126,7 +126,7 @@ func (r *Report) checkLeaderLeasePreconditions(settings Settings, facts Facts) (
 
 // checkLeaseHolder reports who holds the leader lease, and what that means for this sidecar, which
 // must not be one that runs on every node.
-func (r *Report) checkLeaseHolder(settings Settings, facts Facts) {
+func (r *Report) checkLeaseHolder(settings Settings, facts ClusterFacts) {
 	const checkType = "LeaderLease"
 	leaseName := settings.election().leaseName
 	leader := settings.leadership(facts)

@@ -21,11 +21,11 @@ func init() { query.RememberCommands() }
 
 func TestOutput(t *testing.T) {
 	t.Parallel()
-	for name, change := range map[string]func(*Settings, *Facts){
-		"healthy":  func(*Settings, *Facts) {},
-		"wide":     func(*Settings, *Facts) {},
-		"original": func(_ *Settings, f *Facts) { f.Lease.Spec.HolderIdentity = &f.Pod.Name },
-		"problems": func(s *Settings, f *Facts) {
+	for name, change := range map[string]func(*Settings, *ClusterFacts){
+		"healthy":  func(*Settings, *ClusterFacts) {},
+		"wide":     func(*Settings, *ClusterFacts) {},
+		"original": func(_ *Settings, f *ClusterFacts) { f.Lease.Spec.HolderIdentity = &f.Pod.Name },
+		"problems": func(s *Settings, f *ClusterFacts) {
 			s.DrainTimeout, f.Lease.Spec.HolderIdentity = time.Minute, nil
 			f.Rights = append(f.Rights, Rights{requiredRole: s.leaseRoles()[0], Denied: []string{"get/create/update leases"}})
 			f.Classes[1].Labels = map[string]string{wellknown.AnnRebind: "true"}

@@ -21,7 +21,7 @@ const checkTypePod = "Pod"
 const graceMargin = 10 * time.Second
 
 // checkPod checks the sidecar's own pod. It is used if the user has named no workload.
-func (r *Report) checkPod(settings Settings, facts Facts) {
+func (r *Report) checkPod(settings Settings, facts ClusterFacts) {
 	if facts.PodErr != nil {
 		// A sidecar in this very container is evidently running, whatever its pod's spec says.
 		mayHideFault := !settings.inSidecarContainer
@@ -40,7 +40,7 @@ func (r *Report) checkPod(settings Settings, facts Facts) {
 // checkPodSpec checks the grace period of a pod, and the probes and port of its container sidecar.
 // owner names the pod or its workload in messages.
 func (r *Report) checkPodSpec(
-	settings Settings, facts Facts, owner string, spec *corev1.PodSpec, sidecar *corev1.Container,
+	settings Settings, facts ClusterFacts, owner string, spec *corev1.PodSpec, sidecar *corev1.Container,
 ) {
 	checksBefore := len(r.Checks)
 
@@ -123,7 +123,7 @@ func probeFault(settings Settings, spec *corev1.PodSpec, sidecar *corev1.Contain
 }
 
 // suggestReadinessProbe warns if the sidecar has no readiness probe although it could pass one.
-func (r *Report) suggestReadinessProbe(settings Settings, facts Facts, sidecar *corev1.Container) {
+func (r *Report) suggestReadinessProbe(settings Settings, facts ClusterFacts, sidecar *corev1.Container) {
 	if sidecar.ReadinessProbe != nil || isLoopback(settings.host) || !settings.servesReadyz(facts) {
 		return
 	}
@@ -141,7 +141,7 @@ func (r *Report) suggestReadinessProbe(settings Settings, facts Facts, sidecar *
 
 // servesReadyz reports whether the sidecar is known to be csi-provisioner. external-provisioner has
 // no route /readyz.
-func (s Settings) servesReadyz(facts Facts) bool {
+func (s Settings) servesReadyz(facts ClusterFacts) bool {
 	if s.deployed == nil {
 		return true // Without a workload, the settings are those of this program.
 	}

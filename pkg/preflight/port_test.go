@@ -67,7 +67,7 @@ func TestEndpointBehindAProxy(t *testing.T) {
 			spec := corev1.PodSpec{HostNetwork: tc.hostNetwork, Containers: append(tc.others, sidecar)}
 
 			var r Report
-			r.checkPodSpec(settingsOf(opts, driver.Identity{}), Facts{}, "pod p", &spec, &sidecar)
+			r.checkPodSpec(settingsOf(opts, driver.Identity{}), ClusterFacts{}, "pod p", &spec, &sidecar)
 			if len(r.Checks) != 1 || r.Checks[0].Result != tc.want.Result || !strings.Contains(r.Checks[0].Message, tc.want.Message) {
 				t.Errorf("got %v, want %v", r.Checks, tc.want)
 			}

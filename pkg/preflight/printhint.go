@@ -16,7 +16,7 @@ import (
 // printRightsCommand returns the command line that prints manifests with the missing permissions.
 // It returns no command if those manifests would grant nothing that the sidecar lacks, or if the
 // workload may not be a real sidecar.
-func (c *command) printRightsCommand(settings Settings, facts Facts) hint.Line {
+func (c *command) printRightsCommand(settings Settings, facts ClusterFacts) hint.Line {
 	if settings.deployed == nil {
 		return hint.Line{} // Both flags need a workload.
 	}
@@ -56,7 +56,7 @@ func (c *command) printRightsCommand(settings Settings, facts Facts) hint.Line {
 
 // lacksDriverRole reports whether the account is known to be denied the creation of
 // PersistentVolumes, which the chart of every driver grants to its sidecar.
-func (f Facts) lacksDriverRole() bool {
+func (f ClusterFacts) lacksDriverRole() bool {
 	return slices.ContainsFunc(f.Rights, func(rights Rights) bool {
 		return slices.Contains(rights.deniedPermissions, locate.CreateVolumes)
 	})
@@ -71,7 +71,7 @@ func describeMissingDriverRole(user string) string {
 
 // lacksLeaseRole reports whether crash safety or leader election fails for lack of a permission
 // that the printed Role for Leases grants.
-func (f Facts) lacksLeaseRole() bool {
+func (f ClusterFacts) lacksLeaseRole() bool {
 	for _, rights := range f.Rights {
 		isInLeaseManifest := rights.file == "rbac-base.yaml" || rights.file == "rbac-leader-election.yaml"
 		isLeaseRole := isInLeaseManifest && rights.kind == kindRole
@@ -84,7 +84,7 @@ func (f Facts) lacksLeaseRole() bool {
 }
 
 // lacksAnyOf reports whether the sidecar was denied a permission of these cluster-wide rules.
-func (f Facts) lacksAnyOf(rules []rbacv1.PolicyRule) bool {
+func (f ClusterFacts) lacksAnyOf(rules []rbacv1.PolicyRule) bool {
 	var unrestricted requiredRole // The zero value covers all namespaces and all objects.
 	for _, wanted := range unrestricted.permissions(rules) {
 		for _, rights := range f.Rights {

@@ -1,6 +1,6 @@
 package preflight
 
-// This file reads the Facts from the API server, for Evaluate to check.
+// This file reads the ClusterFacts from the API server, for Evaluate to check.
 
 import (
 	"context"
@@ -21,10 +21,10 @@ import (
 
 // read reads the facts. The clients of the caller read the objects, and the client account has the
 // permissions of the sidecar. read returns an error only if its first request, which lists the
-// StorageClasses, fails with anything but Forbidden. Other errors are stored in the Facts.
-func read(ctx context.Context, callerClients *cluster.Clients, account kubernetes.Interface, settings Settings) (Facts, error) {
+// StorageClasses, fails with anything but Forbidden. Other errors are stored in the ClusterFacts.
+func read(ctx context.Context, callerClients *cluster.Clients, account kubernetes.Interface, settings Settings) (ClusterFacts, error) {
 	caller := callerClients.Core
-	var facts Facts
+	var facts ClusterFacts
 	if err := facts.readClasses(ctx, caller, settings.inventory); err != nil {
 		return facts, fmt.Errorf("query the API server: %w", err)
 	}
@@ -54,7 +54,7 @@ func read(ctx context.Context, callerClients *cluster.Clients, account kubernete
 
 // readClasses takes the StorageClasses from the inventory, or lists them if that is nil. As the first
 // request, that list also shows whether the API server can be reached, and what its time is.
-func (f *Facts) readClasses(ctx context.Context, client kubernetes.Interface, inventory *locate.Inventory) error {
+func (f *ClusterFacts) readClasses(ctx context.Context, client kubernetes.Interface, inventory *locate.Inventory) error {
 	if inventory != nil {
 		for _, name := range slices.Sorted(maps.Keys(inventory.Classes)) {
 			f.Classes = append(f.Classes, *inventory.Classes[name])
@@ -76,7 +76,7 @@ func (f *Facts) readClasses(ctx context.Context, client kubernetes.Interface, in
 
 // readDriverObjects reads what is found by the driver's name: the CSIDriver, the registrations on
 // nodes, and the Lease.
-func (f *Facts) readDriverObjects(ctx context.Context, client kubernetes.Interface, settings Settings) {
+func (f *ClusterFacts) readDriverObjects(ctx context.Context, client kubernetes.Interface, settings Settings) {
 	if settings.Driver == "" {
 		return
 	}
@@ -91,7 +91,7 @@ func (f *Facts) readDriverObjects(ctx context.Context, client kubernetes.Interfa
 
 // readAccountOrPod reads the service account of a workload. Without a workload, it reads the
 // sidecar's pod, if the pod's name is known.
-func (f *Facts) readAccountOrPod(ctx context.Context, client kubernetes.Interface, settings Settings) {
+func (f *ClusterFacts) readAccountOrPod(ctx context.Context, client kubernetes.Interface, settings Settings) {
 	if settings.Sidecar != nil {
 		accounts := client.CoreV1().ServiceAccounts(settings.Sidecar.Namespace)
 		f.account, f.accountErr = accounts.Get(ctx, settings.Sidecar.ServiceAccount, metav1.GetOptions{})
@@ -101,7 +101,7 @@ func (f *Facts) readAccountOrPod(ctx context.Context, client kubernetes.Interfac
 }
 
 // readCapacity finds the StorageClasses for which a CSIStorageCapacity object exists.
-func (f *Facts) readCapacity(ctx context.Context, client kubernetes.Interface) {
+func (f *ClusterFacts) readCapacity(ctx context.Context, client kubernetes.Interface) {
 	f.classesWithCapacity = sets.New[string]()
 	addClass := func(capacity *storagev1.CSIStorageCapacity) {
 		f.classesWithCapacity.Insert(capacity.StorageClassName)

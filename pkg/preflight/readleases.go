@@ -19,7 +19,7 @@ import (
 
 // readLeaseCreation finds out whether the sidecar can create Leases in the namespace. The client
 // caller has the user's permissions, and account has the sidecar's.
-func (f *Facts) readLeaseCreation(ctx context.Context, caller, account kubernetes.Interface, namespace string) {
+func (f *ClusterFacts) readLeaseCreation(ctx context.Context, caller, account kubernetes.Interface, namespace string) {
 	_, f.namespaceErr = caller.CoreV1().Namespaces().Get(ctx, namespace, metav1.GetOptions{})
 
 	if f.impersonationDenied {

@@ -40,7 +40,7 @@ const maxParallelRequests = 16
 
 // chooseReviewer finds out whose permissions are checked, and how to ask about them. The client caller
 // has the user's permissions, and account has the sidecar's, possibly through impersonation.
-func (f *Facts) chooseReviewer(ctx context.Context, caller, account kubernetes.Interface, settings Settings) reviewer {
+func (f *ClusterFacts) chooseReviewer(ctx context.Context, caller, account kubernetes.Interface, settings Settings) reviewer {
 	f.User = User(ctx, account)
 	review := reviewAsSelf(account)
 

@@ -20,7 +20,7 @@ import (
 
 // readNodes counts the nodes on which the driver is registered, and finds out whether any Node has
 // the driver's topology keys as labels.
-func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, settings Settings) (err error) {
+func (f *ClusterFacts) readNodes(ctx context.Context, client kubernetes.Interface, settings Settings) (err error) {
 	var onNodes map[string]locate.Registration
 	if settings.inventory != nil {
 		onNodes = settings.inventory.OnNodes
@@ -46,7 +46,7 @@ func (f *Facts) readNodes(ctx context.Context, client kubernetes.Interface, sett
 
 // readTopologyEvidence looks for proof that the driver works without topology. Proof is needed only
 // if the driver's capabilities are unknown and no node has registered topology keys.
-func (f *Facts) readTopologyEvidence(ctx context.Context, client kubernetes.Interface, settings Settings) {
+func (f *ClusterFacts) readTopologyEvidence(ctx context.Context, client kubernetes.Interface, settings Settings) {
 	nodesLackTopology := f.Nodes == 0 || f.noTopologyKeys
 	if !settings.CapabilitiesUnknown || !nodesLackTopology {
 		return
@@ -66,7 +66,7 @@ func (f *Facts) readTopologyEvidence(ctx context.Context, client kubernetes.Inte
 // leaderSeesNoTopology reports whether a pod of the workload is the leader, and has recorded in the
 // Lease that its driver has no topology. Right after a migration, that is the only proof, because
 // the new pods have not provisioned anything yet.
-func (s Settings) leaderSeesNoTopology(facts Facts) bool {
+func (s Settings) leaderSeesNoTopology(facts ClusterFacts) bool {
 	if s.deployed == nil || facts.Lease == nil {
 		return false
 	}
@@ -80,7 +80,7 @@ func (s Settings) leaderSeesNoTopology(facts Facts) bool {
 // findVolumeWithoutTopology reports whether the workload's current pods have provisioned a volume
 // without node affinity, in a class for which a driver with topology would have set one. The
 // workload must have at least one pod.
-func (f *Facts) findVolumeWithoutTopology(ctx context.Context, client kubernetes.Interface, settings Settings) bool {
+func (f *ClusterFacts) findVolumeWithoutTopology(ctx context.Context, client kubernetes.Interface, settings Settings) bool {
 	topologyClasses := sets.New[string]()
 	for _, class := range classesOf(settings.Driver, f.Classes) {
 		if settings.needsNodeTopology(&class) {

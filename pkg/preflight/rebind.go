@@ -47,7 +47,7 @@ func adjustForRebinding(base requiredRole, classes []storagev1.StorageClass) req
 }
 
 // checkRebind warns of classes in which rebinding does not do what the user expects.
-func (r *Report) checkRebind(settings Settings, facts Facts) {
+func (r *Report) checkRebind(settings Settings, facts ClusterFacts) {
 	for _, class := range classesOf(settings.Driver, facts.Classes) {
 		if !rebind.Enabled(&class) {
 			continue

@@ -38,7 +38,7 @@ type requiredRole struct {
 }
 
 // requiredRoles returns all roles that the sidecar needs.
-func (s Settings) requiredRoles(facts Facts) []requiredRole {
+func (s Settings) requiredRoles(facts ClusterFacts) []requiredRole {
 	classes := classesOf(s.Driver, facts.Classes)
 	base := adjustForRebinding(s.baseRole(), classes)
 	return slices.Concat(
@@ -111,7 +111,7 @@ func (s Settings) leaseRoles() []requiredRole {
 }
 
 // capabilityRoles returns the roles that depend on the capabilities of the driver.
-func (s Settings) capabilityRoles(facts Facts) []requiredRole {
+func (s Settings) capabilityRoles(facts ClusterFacts) []requiredRole {
 	var roles []requiredRole
 	if role, needed := s.topologyRole(facts); needed {
 		roles = append(roles, role)
@@ -143,7 +143,7 @@ func (s Settings) capabilityRoles(facts Facts) []requiredRole {
 }
 
 // topologyRole returns the role for reading Nodes and CSINodes, and whether the sidecar needs it.
-func (s Settings) topologyRole(facts Facts) (role requiredRole, needed bool) {
+func (s Settings) topologyRole(facts ClusterFacts) (role requiredRole, needed bool) {
 	role = requiredRole{
 		file:     "rbac-topology.yaml",
 		kind:     kindClusterRole,
@@ -162,7 +162,7 @@ func (s Settings) topologyRole(facts Facts) (role requiredRole, needed bool) {
 }
 
 // attachmentsRole returns the role for reading VolumeAttachments, and whether the sidecar needs it.
-func (s Settings) attachmentsRole(facts Facts) (role requiredRole, needed bool) {
+func (s Settings) attachmentsRole(facts ClusterFacts) (role requiredRole, needed bool) {
 	role = requiredRole{file: "rbac-attachments.yaml", kind: kindClusterRole}
 	attachRequired := facts.CSIDriver == nil || ptr.Deref(facts.CSIDriver.Spec.AttachRequired, true)
 

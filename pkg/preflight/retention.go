@@ -12,7 +12,7 @@ import (
 
 // checkRetention adds all checks about retention. It returns a table row for each of the driver's
 // classes, with the class's name and what deleting a new PVC does.
-func (r *Report) checkRetention(settings Settings, facts Facts) [][]string {
+func (r *Report) checkRetention(settings Settings, facts ClusterFacts) [][]string {
 	deleteDelay := settings.knownDeleteDelay(facts)
 	rows := r.describeDeletion(settings, facts, deleteDelay)
 	r.checkRetentionSettings(settings, facts, deleteDelay)
@@ -21,7 +21,7 @@ func (r *Report) checkRetention(settings Settings, facts Facts) [][]string {
 
 // describeDeletion adds a check for each class that says what deleting a new PVC does, and returns
 // the same information as table rows. deleteDelay is --delete-delay, or nil if that is unknown.
-func (r *Report) describeDeletion(settings Settings, facts Facts, deleteDelay *time.Duration) [][]string {
+func (r *Report) describeDeletion(settings Settings, facts ClusterFacts, deleteDelay *time.Duration) [][]string {
 	runsExternalProvisioner := settings.leadershipInAnyNamespace(facts).RunsOriginal(settings.deployed)
 
 	var rows [][]string
@@ -49,7 +49,7 @@ func (r *Report) describeDeletion(settings Settings, facts Facts, deleteDelay *t
 
 // addEnforcementCaveat adds a check if the running sidecar might not do what describeDeletion has
 // said. protectedClasses are the classes that rely on csi-provisioner to keep or rebind volumes.
-func (r *Report) addEnforcementCaveat(settings Settings, facts Facts, protectedClasses []string) {
+func (r *Report) addEnforcementCaveat(settings Settings, facts ClusterFacts, protectedClasses []string) {
 	// If no class relies on csi-provisioner, the caveat is harmless and counts as passed.
 	result := OK
 	prefix := ""
@@ -68,7 +68,7 @@ func (r *Report) addEnforcementCaveat(settings Settings, facts Facts, protectedC
 }
 
 // checkRetentionSettings warns of incorrect retention settings on the driver's classes and PVCs.
-func (r *Report) checkRetentionSettings(settings Settings, facts Facts, deleteDelay *time.Duration) {
+func (r *Report) checkRetentionSettings(settings Settings, facts ClusterFacts, deleteDelay *time.Duration) {
 	const checkType = "Settings"
 
 	for _, class := range classesOf(settings.Driver, facts.Classes) {
@@ -91,7 +91,7 @@ func (r *Report) checkRetentionSettings(settings Settings, facts Facts, deleteDe
 
 // knownDeleteDelay returns the --delete-delay that the user is trying out, or else the one that is
 // in force. It returns nil if the delay is unknown.
-func (s Settings) knownDeleteDelay(facts Facts) *time.Duration {
+func (s Settings) knownDeleteDelay(facts ClusterFacts) *time.Duration {
 	if s.deleteDelayOverridden {
 		return &s.deleteDelay
 	}
@@ -105,7 +105,7 @@ func (s Settings) knownDeleteDelay(facts Facts) *time.Duration {
 
 // isKnownToServe reports whether csi-provisioner is known to serve the driver with these settings.
 // works is the Report's verdict on whether the sidecar works.
-func (s Settings) isKnownToServe(facts Facts, works Answer) bool {
+func (s Settings) isKnownToServe(facts ClusterFacts, works Answer) bool {
 	if s.deployed != nil {
 		return s.leadershipInAnyNamespace(facts).RunsOurs(s.deployed)
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // wantRetention matches the rows about retention, which must leave the answers as they are.
-func wantRetention(t *testing.T, s Settings, f Facts, pattern string) {
+func wantRetention(t *testing.T, s Settings, f ClusterFacts, pattern string) {
 	t.Helper()
 	yes := Answer{Verdict: Yes}
 	r := Report{Ready: true, Works: yes, CrashSafe: yes}
@@ -39,45 +39,45 @@ func wantRetention(t *testing.T, s Settings, f Facts, pattern string) {
 func TestRetentionOfClasses(t *testing.T) {
 	t.Parallel()
 	const key, corrected = wellknown.AnnDeleteDelay, `deleted immediately.*\nWarning Settings StorageClass c: .*annotation ` + wellknown.AnnDeleteDelay
-	annotate := func(key, value string) func(*Settings, *Facts) {
-		return func(_ *Settings, f *Facts) { f.Classes[0].Annotations = map[string]string{key: value} }
+	annotate := func(key, value string) func(*Settings, *ClusterFacts) {
+		return func(_ *Settings, f *ClusterFacts) { f.Classes[0].Annotations = map[string]string{key: value} }
 	}
-	withArgument := func(arg string) func(*Settings, *Facts) {
-		return func(s *Settings, _ *Facts) {
+	withArgument := func(arg string) func(*Settings, *ClusterFacts) {
+		return func(s *Settings, _ *ClusterFacts) {
 			s.deployed.Container.Args = []string{arg}
 			s.deployed.Container.Env = []corev1.EnvVar{{Name: "HIDDEN", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: &corev1.SecretKeySelector{}}}}
 		}
 	}
 	for name, tc := range map[string]struct {
-		change func(*Settings, *Facts)
+		change func(*Settings, *ClusterFacts)
 		want   string
 	}{
 		"a plain class": {annotate("example.com/delete-delay", "1h"), `^OK Deletion StorageClass c: .*deleted immediately$`},
 		"a delay":       {annotate(key, "3d"), `kept for 72h$`},
-		"Retain and rebind": {func(s *Settings, f *Facts) {
+		"Retain and rebind": {func(s *Settings, f *ClusterFacts) {
 			annotate(wellknown.AnnRebind, "true")(s, f)
 			f.Classes[0].ReclaimPolicy = new(corev1.PersistentVolumeReclaimRetain)
 		}, `retained; rebinds$`},
 		"the sidecar's flag": {withArgument("--delete-delay=1h"), `kept for 1h.*$`},
-		"the caller's flag":  {func(s *Settings, _ *Facts) { s.deleteDelay, s.deleteDelayOverridden = time.Hour, true }, `kept for 1h.*\nUnknown .*might not be enforced`},
+		"the caller's flag":  {func(s *Settings, _ *ClusterFacts) { s.deleteDelay, s.deleteDelayOverridden = time.Hour, true }, `kept for 1h.*\nUnknown .*might not be enforced`},
 		"a hidden argument":  {withArgument("--delete-delay=$(HIDDEN)"), `which is unknown`},
-		"no workload":        {func(s *Settings, _ *Facts) { s.deployed = nil }, `which is unknown.*\n.*might not be enforced`},
-		"in the container": {func(s *Settings, _ *Facts) {
+		"no workload":        {func(s *Settings, _ *ClusterFacts) { s.deployed = nil }, `which is unknown.*\n.*might not be enforced`},
+		"in the container": {func(s *Settings, _ *ClusterFacts) {
 			s.deployed, s.inSidecarContainer, s.callerOptions = nil, true, &options.Options{Adopted: true}
 		}, `immediately$`},
-		"external-provisioner leads": {func(s *Settings, f *Facts) {
+		"external-provisioner leads": {func(s *Settings, f *ClusterFacts) {
 			annotate(key, "1h")(s, f)
 			f.Lease.Spec.HolderIdentity = new("p")
 		}, `a new PVC is deleted, its volume is deleted immediately, because external-provisioner ignores the delete delay$`},
-		"in a standby of external-provisioner": {func(s *Settings, f *Facts) {
+		"in a standby of external-provisioner": {func(s *Settings, f *ClusterFacts) {
 			s.deployed, s.inSidecarContainer, f.Lease.Spec.HolderIdentity = nil, true, new("p")
 		}, `is deleted immediately$`},
-		"another driver's class": {func(_ *Settings, f *Facts) { f.Classes[0].Provisioner = "other" }, `^$`},
+		"another driver's class": {func(_ *Settings, f *ClusterFacts) { f.Classes[0].Provisioner = "other" }, `^$`},
 		"an underscore":          {annotate("provisioner.storage.kubernetes.io/delete_delay", "72h"), corrected},
 		"another word":           {annotate("provisioner.storage.kubernetes.io/deletion-delay", "72h"), corrected},
 		"another domain":         {annotate("provisioner.storage.k8s.io/delete-delay", "72h"), corrected},
-		"a label":                {func(_ *Settings, f *Facts) { f.Classes[0].Labels = map[string]string{key: "72h"} }, corrected},
-		"a parameter":            {func(_ *Settings, f *Facts) { f.Classes[0].Parameters = map[string]string{key: "72h"} }, corrected},
+		"a label":                {func(_ *Settings, f *ClusterFacts) { f.Classes[0].Labels = map[string]string{key: "72h"} }, corrected},
+		"a parameter":            {func(_ *Settings, f *ClusterFacts) { f.Classes[0].Parameters = map[string]string{key: "72h"} }, corrected},
 		"no unit":                {annotate(key, "72"), `Warning Settings .*"72"`},
 	} {
 		t.Run(name, func(t *testing.T) {

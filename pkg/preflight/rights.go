@@ -25,7 +25,7 @@ type Rights struct {
 }
 
 // checkRights says whose permissions were reviewed, and adds a check for each result of the review.
-func (r *Report) checkRights(facts Facts) {
+func (r *Report) checkRights(facts ClusterFacts) {
 	const checkType = "Rights"
 
 	if strings.HasPrefix(facts.User, serviceAccountPrefix) {

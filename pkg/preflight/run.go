@@ -1,7 +1,7 @@
 package preflight
 
 // This file runs all checks once. It derives the sidecar's Settings from a workload or from the
-// command line, reads the Facts from the cluster, and has them evaluated.
+// command line, reads the ClusterFacts from the cluster, and has them evaluated.
 
 import (
 	"cmp"

@@ -14,7 +14,7 @@ import (
 
 // servingAnswer answers whether csi-provisioner now serves the driver from the checked workload.
 // works is the Report's verdict on whether the sidecar works.
-func servingAnswer(settings Settings, facts Facts, works Answer) Answer {
+func servingAnswer(settings Settings, facts ClusterFacts, works Answer) Answer {
 	deployed := settings.deployed
 	leadership := settings.leadershipInAnyNamespace(facts)
 	rollout := settings.rollout(facts)

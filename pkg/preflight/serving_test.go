@@ -87,12 +87,12 @@ func TestNoteOnTopologyCountsOnlyForItsLeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, change := range map[string]func(*Facts){
+	for name, change := range map[string]func(*ClusterFacts){
 		"its writer leads":       nil,
-		"another process leads":  func(f *Facts) { f.Lease.Spec.HolderIdentity = new("p_fedcba9876543210") },
-		"another workload leads": func(f *Facts) { f.Pod.Name = "other" },
-		"the lease has expired":  func(f *Facts) { f.now = time.Now() },
-		"no note and no holder":  func(f *Facts) { f.Lease.Annotations, f.Lease.Spec.HolderIdentity = nil, nil },
+		"another process leads":  func(f *ClusterFacts) { f.Lease.Spec.HolderIdentity = new("p_fedcba9876543210") },
+		"another workload leads": func(f *ClusterFacts) { f.Pod.Name = "other" },
+		"the lease has expired":  func(f *ClusterFacts) { f.now = time.Now() },
+		"no note and no holder":  func(f *ClusterFacts) { f.Lease.Annotations, f.Lease.Spec.HolderIdentity = nil, nil },
 	} {
 		s, f := healthyWorkload()
 		if err := json.Unmarshal(stored, f.Lease); err != nil {

@@ -27,7 +27,7 @@ func (s Settings) needsNodeTopology(class *storagev1.StorageClass) bool {
 
 // topologyProblem returns the problem of a class that needs the topology of nodes, or the zero
 // value if the class has none.
-func (s Settings) topologyProblem(class *storagev1.StorageClass, facts Facts) classProblem {
+func (s Settings) topologyProblem(class *storagev1.StorageClass, facts ClusterFacts) classProblem {
 	if facts.NodesErr != nil {
 		return classProblem{
 			checkType:   checkTypeNodes,
@@ -54,7 +54,7 @@ func (s Settings) topologyProblem(class *storagev1.StorageClass, facts Facts) cl
 // registrationFault says why the driver's registration on nodes provides no topology for the class,
 // and what to do about it. fault continues a sentence that begins with "the driver". Both results are
 // empty if there is no fault.
-func (s Settings) registrationFault(class *storagev1.StorageClass, facts Facts) (fault, remedy string) {
+func (s Settings) registrationFault(class *storagev1.StorageClass, facts ClusterFacts) (fault, remedy string) {
 	if facts.Nodes == 0 {
 		return "is not registered on any node", "start its node plugin"
 	}
@@ -68,7 +68,7 @@ func (s Settings) registrationFault(class *storagev1.StorageClass, facts Facts) 
 
 // judgeRegistrationFault turns a result of registrationFault into a certain problem, an unconfirmed
 // problem, or the zero value. The fault matters only if the driver supports topology.
-func (s Settings) judgeRegistrationFault(fault, remedy string, facts Facts) classProblem {
+func (s Settings) judgeRegistrationFault(fault, remedy string, facts ClusterFacts) classProblem {
 	if !s.CapabilitiesUnknown {
 		return classProblem{
 			checkType: checkTypeNodes,
@@ -90,7 +90,7 @@ func (s Settings) judgeRegistrationFault(fault, remedy string, facts Facts) clas
 
 // addNodeCount says on how many nodes the driver is registered. It is for a driver whose classes
 // have no problem with the nodes, so it changes no verdict.
-func (r *Report) addNodeCount(facts Facts) {
+func (r *Report) addNodeCount(facts ClusterFacts) {
 	switch {
 	case facts.NodesErr != nil:
 		r.Add(Unknown, checkTypeNodes, "%v", facts.NodesErr)

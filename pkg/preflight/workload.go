@@ -19,7 +19,7 @@ import (
 const checkTypeWorkload = "Workload"
 
 // checkWorkload adds all checks of the workload, first of its spec and then of its running pods.
-func (r *Report) checkWorkload(settings Settings, facts Facts) {
+func (r *Report) checkWorkload(settings Settings, facts ClusterFacts) {
 	target := settings.Workload
 	container := settings.Sidecar.Container
 
@@ -40,7 +40,7 @@ func (r *Report) checkWorkload(settings Settings, facts Facts) {
 
 // checkStartup checks what the sidecar needs to start: its service account and token, the sources
 // of its environment variables, and any wrapper program.
-func (r *Report) checkStartup(sidecar *workload.Sidecar, facts Facts) {
+func (r *Report) checkStartup(sidecar *workload.Sidecar, facts ClusterFacts) {
 	container := sidecar.Container
 
 	if apierrors.IsNotFound(facts.accountErr) {

@@ -26,7 +26,7 @@ func failed(format string, args ...any) error {
 }
 
 // checkSourceAllowed rejects a data source that is invalid, not granted, or for a volume populator.
-func checkSourceAllowed(facts Facts, _ Settings, _ *Plan) error {
+func checkSourceAllowed(facts PlanFacts, _ Settings, _ *Plan) error {
 	if facts.SourceErr != nil {
 		return outcome.With(outcome.Failed, facts.SourceErr)
 	}
@@ -50,7 +50,7 @@ func checkSourceAllowed(facts Facts, _ Settings, _ *Plan) error {
 }
 
 // checkTranslation fails if a StorageClass of the in-tree plugin could not be translated to CSI.
-func checkTranslation(facts Facts, settings Settings, plan *Plan) error {
+func checkTranslation(facts PlanFacts, settings Settings, plan *Plan) error {
 	if facts.TranslateErr != nil {
 		return failed("storage class translation of %q from %s: %w", facts.Class.Name, settings.InTree, facts.TranslateErr)
 	}
@@ -59,14 +59,14 @@ func checkTranslation(facts Facts, settings Settings, plan *Plan) error {
 	return nil
 }
 
-func setAttributesClassName(facts Facts, _ Settings, plan *Plan) error {
+func setAttributesClassName(facts PlanFacts, _ Settings, plan *Plan) error {
 	if facts.VACEnabled && facts.Claim.Spec.VolumeAttributesClassName != nil {
 		plan.VACName = *facts.Claim.Spec.VolumeAttributesClassName
 	}
 	return nil
 }
 
-func checkCapabilities(facts Facts, settings Settings, plan *Plan) error {
+func checkCapabilities(facts PlanFacts, settings Settings, plan *Plan) error {
 	for _, capability := range []struct {
 		name   string
 		needed bool
@@ -85,7 +85,7 @@ func checkCapabilities(facts Facts, settings Settings, plan *Plan) error {
 	return nil
 }
 
-func checkSelector(facts Facts, _ Settings, _ *Plan) error {
+func checkSelector(facts PlanFacts, _ Settings, _ *Plan) error {
 	if facts.Claim.Spec.Selector != nil {
 		return failed(
 			"claim selector is not supported by dynamic provisioning: unless a restore tool has set spec.selector, " +
@@ -95,7 +95,7 @@ func checkSelector(facts Facts, _ Settings, _ *Plan) error {
 }
 
 // setName names the volume, unless the plan already has a name from an earlier request.
-func setName(facts Facts, settings Settings, plan *Plan) error {
+func setName(facts PlanFacts, settings Settings, plan *Plan) error {
 	name, err := settings.ClaimVolumeName(facts.Claim)
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ func setName(facts Facts, settings Settings, plan *Plan) error {
 	return nil
 }
 
-func setVolumeCapabilities(facts Facts, settings Settings, plan *Plan) (err error) {
+func setVolumeCapabilities(facts PlanFacts, settings Settings, plan *Plan) (err error) {
 	if plan.FSType, err = volume.FSType(facts.Translated.Parameters, settings.DefaultFSType); err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func setVolumeCapabilities(facts Facts, settings Settings, plan *Plan) (err erro
 	return err
 }
 
-func setSize(facts Facts, _ Settings, plan *Plan) error {
+func setSize(facts PlanFacts, _ Settings, plan *Plan) error {
 	size, _ := source.RequestBytes(facts.Claim) // The size is 0 if the claim requests none.
 	plan.Request.CapacityRange = &csi.CapacityRange{RequiredBytes: size}
 	return nil
@@ -131,7 +131,7 @@ func setSize(facts Facts, _ Settings, plan *Plan) error {
 
 // setContentSource checks that the data source is usable, and adds it to the request.
 // With --grow-to-source-size, it also raises the requested size to that of the source.
-func setContentSource(facts Facts, settings Settings, plan *Plan) error {
+func setContentSource(facts PlanFacts, settings Settings, plan *Plan) error {
 	driver := facts.Class.Provisioner
 	if plan.Translated {
 		// The class names the in-tree plugin, but the source is compared with the CSI driver.
@@ -185,7 +185,7 @@ func setContentSource(facts Facts, settings Settings, plan *Plan) error {
 	return nil
 }
 
-func setTopology(facts Facts, settings Settings, plan *Plan) error {
+func setTopology(facts PlanFacts, settings Settings, plan *Plan) error {
 	if !settings.Capabilities.Topology {
 		return nil
 	}
@@ -210,7 +210,7 @@ func setTopology(facts Facts, settings Settings, plan *Plan) error {
 	return nil
 }
 
-func setSecrets(facts Facts, _ Settings, plan *Plan) (err error) {
+func setSecrets(facts PlanFacts, _ Settings, plan *Plan) (err error) {
 	plan.Secrets, err = volume.ResolveSecrets(facts.Translated.Parameters, secret.Names{
 		PVName:           plan.VolumeName(),
 		ClaimName:        facts.Claim.Name,
@@ -220,7 +220,7 @@ func setSecrets(facts Facts, _ Settings, plan *Plan) (err error) {
 	return err
 }
 
-func setParameters(facts Facts, settings Settings, plan *Plan) error {
+func setParameters(facts PlanFacts, settings Settings, plan *Plan) error {
 	parameters, err := volume.Parameters(facts.Translated.Parameters)
 	if err != nil {
 		return failed("stripping the reserved parameters of StorageClass %q: %w", facts.Class.Name, err)
@@ -236,7 +236,7 @@ func setParameters(facts Facts, settings Settings, plan *Plan) error {
 
 // setMetadata passes the selected labels and annotations of the claim on to the driver and to the
 // PersistentVolume. It also adds the annotations for the delete delay of the class.
-func setMetadata(facts Facts, settings Settings, plan *Plan) (err error) {
+func setMetadata(facts PlanFacts, settings Settings, plan *Plan) (err error) {
 	if err := volume.AddClaimMetadata(plan.Request.GetParameters(), facts.Claim, settings.CreateMetadata); err != nil {
 		return err
 	}
@@ -252,7 +252,7 @@ func setMetadata(facts Facts, settings Settings, plan *Plan) (err error) {
 	return nil
 }
 
-func setAttributesClass(facts Facts, settings Settings, plan *Plan) error {
+func setAttributesClass(facts PlanFacts, settings Settings, plan *Plan) error {
 	if plan.VACName == "" {
 		return nil
 	}

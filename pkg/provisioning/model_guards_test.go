@@ -8,13 +8,13 @@ import (
 // The model deletes volumes as the table of guards says. It cannot import that package, which imports this one.
 func init() {
 	provisioning.JudgeDeletion = func(
-		s provisioning.Settings, v provisioning.Volume, others []provisioning.Volume, recorded bool,
+		s provisioning.Settings, v provisioning.BackingVolume, others []provisioning.BackingVolume, recorded bool,
 	) (deletes, removesOnly, reports bool) {
-		f := guard.Facts{Settings: s, Volume: v, Recorded: recorded}
+		f := guard.PVFacts{Settings: s, Volume: v, Recorded: recorded}
 		for _, other := range others {
-			twin := &guard.Twin{Volume: other}
+			twin := &guard.Twin{BackingVolume: other}
 			if other.PV != nil {
-				twin = guard.NewTwin(guard.Facts{Settings: s, Volume: other})
+				twin = guard.NewTwin(guard.PVFacts{Settings: s, Volume: other})
 			}
 			f.Twins = append(f.Twins, twin)
 		}

@@ -83,8 +83,8 @@ const (
 )
 
 // volumeNamed returns a volume whose twins are doubtful, and whose delete delay is over. pv is nil for none.
-func volumeNamed(name string, pv *corev1.PersistentVolume) Volume {
-	return Volume{
+func volumeNamed(name string, pv *corev1.PersistentVolume) BackingVolume {
+	return BackingVolume{
 		Name: name, Handle: "server#ns/data#" + name, Claim: types.NamespacedName{Namespace: "ns", Name: "data"}, PV: pv,
 		Class:     &storagev1.StorageClass{Annotations: map[string]string{wellknown.AnnDeleteDelay: "1s"}},
 		Directory: directory.Directory{Family: directory.AccessPoint, Host: "fs", Path: "ns/data", Known: true},
@@ -99,7 +99,7 @@ func pvIn(uid types.UID, phase corev1.PersistentVolumePhase, policy corev1.Persi
 	return pv
 }
 
-var successorVolumes = map[successor][]Volume{
+var successorVolumes = map[successor][]BackingVolume{
 	successorUnsaved:  {volumeNamed("pv-2", nil)},
 	successorBound:    {volumeNamed("pv-2", pvIn("2", corev1.VolumeBound, corev1.PersistentVolumeReclaimDelete))},
 	successorRetained: {volumeNamed("pv-2", pvIn("2", corev1.VolumeReleased, corev1.PersistentVolumeReclaimRetain))},
@@ -110,10 +110,10 @@ var modelDirectory = directory.Directory{Family: directory.FileServer, Host: "se
 
 // JudgeDeletion asks the table of guards about a volume with a PersistentVolume; model_guards_test.go sets it.
 // removesOnly reports that the PersistentVolume goes without the volume, and reports that it gets a report.
-var JudgeDeletion func(s Settings, v Volume, others []Volume, recorded bool) (deletes, removesOnly, reports bool)
+var JudgeDeletion func(s Settings, v BackingVolume, others []BackingVolume, recorded bool) (deletes, removesOnly, reports bool)
 
 // volumes returns the volume of the model with that PersistentVolume, which is nil for none, and that of the successor.
-func (w *world) volumes(pv *corev1.PersistentVolume) (own Volume, others []Volume) {
+func (w *world) volumes(pv *corev1.PersistentVolume) (own BackingVolume, others []BackingVolume) {
 	own, others = volumeNamed("pv-1", pv), slices.Clone(successorVolumes[w.successor])
 	if w.trouble == knownPath {
 		own.Directory = modelDirectory

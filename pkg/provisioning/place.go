@@ -27,7 +27,7 @@ type SourcePlace struct {
 
 // SourcePlace returns where the data source is. For a clone, that is the node affinity of the source
 // PersistentVolume. For a restore, it is the node in a label of the VolumeSnapshotContent.
-func (f Facts) SourcePlace() SourcePlace {
+func (f PlanFacts) SourcePlace() SourcePlace {
 	if f.SourcePV != nil {
 		if where := topology.DescribeAffinity(f.SourcePV.Spec.NodeAffinity); where != "" {
 			return SourcePlace{Where: "in " + where, OutOfReach: f.SourceOutOfReach}
@@ -47,7 +47,7 @@ func (f Facts) SourcePlace() SourcePlace {
 
 // setSourcePlace notes in the plan where the data source is. A source that is out of reach is not
 // an error, because some drivers can copy from one place to another.
-func setSourcePlace(f Facts, _ Settings, p *Plan) error {
+func setSourcePlace(f PlanFacts, _ Settings, p *Plan) error {
 	p.SourcePlace = f.SourcePlace()
 	return nil
 }

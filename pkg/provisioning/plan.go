@@ -112,9 +112,9 @@ func checksOf[T any](table []T, check func(T) Check) []Check {
 	return checks
 }
 
-// Facts are the objects that the plan for a claim depends on. They are read-only. An object is nil
+// PlanFacts are the objects that the plan for a claim depends on. They are read-only. An object is nil
 // if it does not exist or could not be read, and a separate field then holds any error.
-type Facts struct {
+type PlanFacts struct {
 	// Claim is the claim in the cache, or its last known version if it is deleted.
 	Claim *corev1.PersistentVolumeClaim
 	// Class is the claim's StorageClass.
@@ -164,7 +164,7 @@ type Facts struct {
 
 // Unread reports whether an object could not be read, so that a later plan may differ. It is false
 // if an object merely does not exist, or if the API server does not serve VolumeSnapshots at all.
-func (f Facts) Unread() bool {
+func (f PlanFacts) Unread() bool {
 	isContentUnread := f.ContentErr != nil && !errors.Is(f.ContentErr, source.ErrSnapshotsNotServed)
 	return f.GrantErr != nil || isContentUnread || (f.VACErr != nil && !apierrors.IsNotFound(f.VACErr))
 }
@@ -175,7 +175,7 @@ type planCheck struct {
 	// reason classifies the errors of apply for metrics.
 	reason FailureReason
 	// apply fills in its part of the plan, or returns an error if the condition does not hold.
-	apply func(f Facts, s Settings, p *Plan) error
+	apply func(f PlanFacts, s Settings, p *Plan) error
 }
 
 // planChecks are in the same order as in external-provisioner. The order determines which error
@@ -212,12 +212,12 @@ func PlanChecks() []Check { return checksOf(planChecks, func(c planCheck) Check 
 // The plan is nil after an error. The outcome of the error is Failed if an object or a setting must
 // change, Reschedule if the selected node does not exist, NotOurs if a populator creates the
 // volume, and Unchanged if a later attempt may succeed.
-func MakePlan(facts Facts, settings Settings) (plan *Plan, passed int, err error) {
+func MakePlan(facts PlanFacts, settings Settings) (plan *Plan, passed int, err error) {
 	return makeNamedPlan(facts, settings, "")
 }
 
 // makeNamedPlan is like MakePlan, but gives the volume this name unless name is empty.
-func makeNamedPlan(facts Facts, settings Settings, name string) (plan *Plan, passed int, err error) {
+func makeNamedPlan(facts PlanFacts, settings Settings, name string) (plan *Plan, passed int, err error) {
 	draft := newPlan(facts, settings)
 	draft.Request.Name = name
 	for i := range planChecks {
@@ -228,7 +228,7 @@ func makeNamedPlan(facts Facts, settings Settings, name string) (plan *Plan, pas
 	return draft, len(planChecks), nil
 }
 
-func newPlan(facts Facts, settings Settings) *Plan {
+func newPlan(facts PlanFacts, settings Settings) *Plan {
 	return &Plan{
 		Claim:           facts.Claim,
 		Class:           facts.Class,
@@ -243,9 +243,9 @@ func newPlan(facts Facts, settings Settings) *Plan {
 
 // CapacityRequest returns a CreateVolume request with only the fields that a GetCapacity call needs. Its
 // parameters omit the claim's annotations and labels, as do the calls for CSIStorageCapacity objects.
-func CapacityRequest(facts Facts, settings Settings) (*csi.CreateVolumeRequest, error) {
+func CapacityRequest(facts PlanFacts, settings Settings) (*csi.CreateVolumeRequest, error) {
 	plan := newPlan(facts, settings)
-	for _, apply := range []func(Facts, Settings, *Plan) error{
+	for _, apply := range []func(PlanFacts, Settings, *Plan) error{
 		checkTranslation, setName, setVolumeCapabilities, setSize, setTopology, setParameters,
 	} {
 		if err := apply(facts, settings, plan); err != nil {

@@ -22,7 +22,7 @@ import (
 
 // planInput is the input of MakePlan.
 type planInput struct {
-	Facts    Facts
+	Facts    PlanFacts
 	Settings Settings
 }
 
@@ -41,7 +41,7 @@ func validInput() *planInput {
 	}
 	segment := &csi.Topology{Segments: map[string]string{"zone": "z"}}
 	s := &planInput{
-		Facts: Facts{
+		Facts: PlanFacts{
 			Claim: claim, Class: class, Translated: class, SelectedNode: "n", Source: ref, Granted: true,
 			Snapshot: snapshot, Content: fixture.Content("content").Driver(driverName).For(snapshot).Handle("handle").Obj(),
 			VACEnabled: true, VAC: vac("gold", map[string]string{"iops": "1"}),

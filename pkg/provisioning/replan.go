@@ -32,7 +32,7 @@ const (
 // volume. recorded is the plan of those calls. The claim must still need the volume, and its
 // StorageClass must exist. The volume keeps the name in recorded. If that name is empty, the current
 // flags determine a new one.
-func Replan(recorded *Plan, facts Facts, settings Settings) Observed {
+func Replan(recorded *Plan, facts PlanFacts, settings Settings) Observed {
 	observed := Observed{
 		SelectedNode: facts.SelectedNode,
 		NodeGone:     errors.Is(facts.RequirementErr, topology.ErrNodeGone),
@@ -74,7 +74,7 @@ func (p *Plan) WithoutClass() string {
 }
 
 // isSourceGone reports whether the claim has a data source that was not found.
-func isSourceGone(f Facts) bool {
+func isSourceGone(f PlanFacts) bool {
 	return f.Source.Kind != source.None && f.Snapshot == nil && f.SourceClaim == nil && f.ContentErr == nil
 }
 

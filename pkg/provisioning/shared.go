@@ -13,9 +13,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/topology"
 )
 
-// Volume describes a volume of the driver, in enough detail to tell whether it shares its data with
+// BackingVolume describes a volume of the driver, in enough detail to tell whether it shares its data with
 // another volume. The objects that it points to are read-only.
-type Volume struct {
+type BackingVolume struct {
 	// Name is the name of the volume's PersistentVolume, which may not exist yet.
 	Name string
 	// Handle is empty until the driver has returned it.
@@ -36,7 +36,7 @@ type Volume struct {
 // SharesData reports whether deleting v may erase the data of other. That is the case if both have
 // the same handle, or if other may use the directory that is deleted with v. It is also true in
 // doubtful cases, such as the same path on two file servers whose names could mean the same host.
-func (v Volume) SharesData(other Volume) bool {
+func (v BackingVolume) SharesData(other BackingVolume) bool {
 	sameHandle := v.Handle != "" && v.Handle == other.Handle
 	return sameHandle || v.Directory.MayErase(other.Directory)
 }
@@ -47,7 +47,7 @@ func (v Volume) SharesData(other Volume) bool {
 //
 // ErrVolumeInUse means that the data certainly belongs to another volume, so toDelete must be kept.
 // Any other error means that the deletion must wait, and can be tried again later.
-func CheckUnused(toDelete Volume, others []Volume) (waitErr error) {
+func CheckUnused(toDelete BackingVolume, others []BackingVolume) (waitErr error) {
 	for _, other := range others {
 		switch {
 		case !toDelete.SharesData(other):

@@ -15,14 +15,14 @@ import (
 
 func TestSharesData(t *testing.T) {
 	t.Parallel()
-	named := Volume{Handle: "group#data#1", Claim: types.NamespacedName{Namespace: "ns", Name: "data"}}
-	namesake := Volume{Handle: "group#data#2", Claim: named.Claim}
+	named := BackingVolume{Handle: "group#data#1", Claim: types.NamespacedName{Namespace: "ns", Name: "data"}}
+	namesake := BackingVolume{Handle: "group#data#2", Claim: named.Claim}
 	for name, tc := range map[string]struct {
-		a, b Volume
+		a, b BackingVolume
 		want bool
 	}{
-		"the same handle":                  {named, Volume{Handle: named.Handle}, true},
-		"the same directory":               {Volume{Directory: modelDirectory}, Volume{Directory: modelDirectory}, true},
+		"the same handle":                  {named, BackingVolume{Handle: named.Handle}, true},
+		"the same directory":               {BackingVolume{Directory: modelDirectory}, BackingVolume{Directory: modelDirectory}, true},
 		"the claim's name in both handles": {named, namesake, false},
 		"no handles yet":                   {},
 	} {
@@ -58,13 +58,13 @@ func TestCheckUnused(t *testing.T) {
 	unsaved := volumeNamed("pv-1", nil)
 	for other, volumes := range successorVolumes {
 		samePlace := volumes[0]
-		if got := verdict(CheckUnused(unsaved, []Volume{samePlace})); got != "wait" {
+		if got := verdict(CheckUnused(unsaved, []BackingVolume{samePlace})); got != "wait" {
 			t.Errorf("successor %d in the same place: got %q, want to wait", other, got)
 		}
 
 		sameHandle := samePlace
 		sameHandle.Handle = unsaved.Handle
-		if got := verdict(CheckUnused(unsaved, []Volume{sameHandle})); got != "in use" {
+		if got := verdict(CheckUnused(unsaved, []BackingVolume{sameHandle})); got != "in use" {
 			t.Errorf("successor %d with the same handle: got %q, want it in use", other, got)
 		}
 	}

@@ -102,8 +102,8 @@ func compareWithTwin(t *testing.T, x *Index, twin map[string]*topology.Member, n
 }
 
 // naiveFacts collects the terms in a walk over all nodes.
-func naiveFacts(r topology.Request, twin map[string]*topology.Member) topology.Facts {
-	var f topology.Facts
+func naiveFacts(r topology.Request, twin map[string]*topology.Member) topology.NodeFacts {
+	var f topology.NodeFacts
 	var keySets [][]string
 	if r.SelectedNode != "" {
 		f.Keys = twin[r.SelectedNode].Keys

@@ -74,13 +74,13 @@ func (x *Index) require(req topology.Request, selected topology.Member) (*csi.To
 }
 
 // facts gathers what topology.Require needs to know about the selected node and the cluster.
-func (x *Index) facts(req topology.Request, selected topology.Member) (facts topology.Facts, err error) {
+func (x *Index) facts(req topology.Request, selected topology.Member) (facts topology.NodeFacts, err error) {
 	if req.SelectedNode != "" {
 		if selected.Keyless() && req.Hint == nil {
-			return topology.Facts{Keyless: true}, nil
+			return topology.NodeFacts{Keyless: true}, nil
 		}
 		if facts, err = x.factsFromNode(req, selected); err != nil {
-			return topology.Facts{}, err
+			return topology.NodeFacts{}, err
 		}
 		facts.Admitted = len(req.LabelKeys(facts.Keys)) > 0
 	}
@@ -92,7 +92,7 @@ func (x *Index) facts(req topology.Request, selected topology.Member) (facts top
 }
 
 // factsFromNode returns the segment and the topology keys of the selected node.
-func (x *Index) factsFromNode(req topology.Request, selected topology.Member) (topology.Facts, error) {
+func (x *Index) factsFromNode(req topology.Request, selected topology.Member) (topology.NodeFacts, error) {
 	segment, err := selected.Select(req.SelectedNode)
 	if err != nil {
 		// The node is gone or has no usable topology, so fall back on the hint, if there is one. A hint
@@ -100,22 +100,22 @@ func (x *Index) factsFromNode(req topology.Request, selected topology.Member) (t
 		if hinted, ok := x.factsFromHint(selected, req.Hint); ok {
 			return hinted, nil
 		}
-		return topology.Facts{}, err
+		return topology.NodeFacts{}, err
 	}
 
 	if len(req.LabelKeys(selected.Keys)) > 0 {
 		// allowedTopologies name labels beyond the driver's keys, so check the node's labels.
 		if err := selected.CheckAllowed(req.SelectedNode, req.AllowedTopologies); err != nil {
-			return topology.Facts{}, err
+			return topology.NodeFacts{}, err
 		}
 	}
-	return topology.Facts{Node: segment, Keys: selected.Keys}, nil
+	return topology.NodeFacts{Node: segment, Keys: selected.Keys}, nil
 }
 
 // withTerms adds the segments of the cluster to facts, in the form that CreateVolume needs. If no node
 // is selected, it also adds the topology keys of all nodes. It fails if the labels for the keys have
 // not been listed yet.
-func (x *Index) withTerms(req topology.Request, facts topology.Facts) (topology.Facts, error) {
+func (x *Index) withTerms(req topology.Request, facts topology.NodeFacts) (topology.NodeFacts, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 
@@ -194,7 +194,7 @@ func (x *Index) readMember(ctx context.Context, node string) (topology.Member, e
 // segment that an earlier request for the claim preferred. Users can write the object that the hint
 // comes from, so only the driver's topology keys are used. It returns false if the hint has none of
 // those keys, or lacks a key that the node's CSINode lists.
-func (x *Index) factsFromHint(m topology.Member, hint map[string]string) (topology.Facts, bool) {
+func (x *Index) factsFromHint(m topology.Member, hint map[string]string) (topology.NodeFacts, bool) {
 	x.mu.Lock()
 	driverKeys := x.driverKeys
 	x.mu.Unlock()
@@ -203,5 +203,5 @@ func (x *Index) factsFromHint(m topology.Member, hint map[string]string) (topolo
 	if len(m.Keys) > 0 {
 		node, _ = node.Project(m.Keys)
 	}
-	return topology.Facts{Node: node, Keys: slices.Sorted(maps.Keys(node.Map()))}, !node.IsEmpty()
+	return topology.NodeFacts{Node: node, Keys: slices.Sorted(maps.Keys(node.Map()))}, !node.IsEmpty()
 }

@@ -66,14 +66,14 @@ func TestExpandRefusesTooManyTerms(t *testing.T) {
 	if _, err := expand(huge); err == nil {
 		t.Error("10^40 terms were accepted")
 	}
-	if _, err := Require(Request{ClaimName: "c", AllowedTopologies: huge}, Facts{}); err == nil || !strings.Contains(err.Error(), "allowedTopologies") {
+	if _, err := Require(Request{ClaimName: "c", AllowedTopologies: huge}, NodeFacts{}); err == nil || !strings.Contains(err.Error(), "allowedTopologies") {
 		t.Errorf("error %v, want one that names allowedTopologies", err)
 	}
 	node := map[string]string{}
 	for i := range 20 {
 		node[fmt.Sprintf("k%02d", i)] = "v99"
 	}
-	if got, err := Require(Request{SelectedNode: "n", Strict: true, AllowedTopologies: huge}, Facts{Node: SegmentOf(node)}); err != nil || len(got.GetRequisite()) != 1 {
+	if got, err := Require(Request{SelectedNode: "n", Strict: true, AllowedTopologies: huge}, NodeFacts{Node: SegmentOf(node)}); err != nil || len(got.GetRequisite()) != 1 {
 		t.Errorf("strict: %v, %v", got, err)
 	}
 	var many []string
@@ -192,7 +192,7 @@ func zones(prefix string, n int) []corev1.TopologySelectorTerm {
 // first returns the address of the first requisite term for a claim without a selected node.
 func first(tb testing.TB, e *Expansions, allowed []corev1.TopologySelectorTerm) **csi.Topology {
 	tb.Helper()
-	got, err := Require(Request{ClaimName: "c", AllowedTopologies: allowed}, Facts{Expansions: e})
+	got, err := Require(Request{ClaimName: "c", AllowedTopologies: allowed}, NodeFacts{Expansions: e})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func TestExpandedTermsAreShared(t *testing.T) {
 	if first(t, &e, zones("a", 3)) != want {
 		t.Error("another class replaced it")
 	}
-	if _, err := Require(Request{ClaimName: "c", AllowedTopologies: zones("a", maxTerms+1)}, Facts{Expansions: &e}); err == nil {
+	if _, err := Require(Request{ClaimName: "c", AllowedTopologies: zones("a", maxTerms+1)}, NodeFacts{Expansions: &e}); err == nil {
 		t.Error("too many terms are no error")
 	}
 }

@@ -163,7 +163,7 @@ func BenchmarkMarshal(b *testing.B) {
 func BenchmarkRequire(b *testing.B) {
 	for _, n := range sizes {
 		for keys, terms := range map[int]*Terms{1: NewTerms([]Segment{one("zone=a"), one("zone=b"), one("zone=c")}), 2: hosts(n)} {
-			facts := Facts{Node: terms.Segments()[terms.Len()/2], Terms: terms}
+			facts := NodeFacts{Node: terms.Segments()[terms.Len()/2], Terms: terms}
 			for name, r := range map[string]Request{
 				"immediate": {ClaimName: "data-web-17", Immediate: true},
 				"selected":  {SelectedNode: "n"},

@@ -12,7 +12,7 @@ import (
 // was put on a node begins in the zone of that node; and the volume is bound to where the driver made it.
 func Example() {
 	zone := func(name string) topology.Segment { return topology.SegmentOf(map[string]string{"zone": name}) }
-	facts := topology.Facts{
+	facts := topology.NodeFacts{
 		Keys:  []string{"zone"},
 		Node:  zone("b"),
 		Terms: topology.NewTerms([]topology.Segment{zone("a"), zone("b"), zone("c"), zone("b")}),

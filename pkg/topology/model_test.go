@@ -206,9 +206,9 @@ func naiveSpread(name string, n int) int {
 	return int((hash + ordinal) % (1 << 32) % uint64(n))
 }
 
-// naiveFacts gathers Facts the long way, as segments.Index does the short way.
-func naiveFacts(r Request, nodes []naiveNode) (Facts, error) {
-	var f Facts
+// naiveFacts gathers NodeFacts the long way, as segments.Index does the short way.
+func naiveFacts(r Request, nodes []naiveNode) (NodeFacts, error) {
+	var f NodeFacts
 	var keys []string
 	for _, n := range nodes {
 		f.Keys = KeySet(append(f.Keys, n.keys...))

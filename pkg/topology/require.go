@@ -32,7 +32,7 @@ type Request struct {
 
 	// Strict makes the segment of the selected node the only term (--strict-topology).
 	Strict bool
-	// Immediate makes Facts.Terms, which cover the whole cluster, the terms of a claim that has neither
+	// Immediate makes NodeFacts.Terms, which cover the whole cluster, the terms of a claim that has neither
 	// a selected node nor allowedTopologies (--immediate-topology).
 	Immediate bool
 	// KeepNodeTopology (--keep-node-topology) applies to claims with a selected node. The terms are
@@ -64,7 +64,7 @@ func (r Request) LabelKeys(driverKeys []string) []string {
 	return otherKeys(r.AllowedTopologies, driverKeys)
 }
 
-// NeedsTerms reports whether Require uses Facts.Terms for this request.
+// NeedsTerms reports whether Require uses NodeFacts.Terms for this request.
 func (r Request) NeedsTerms() bool {
 	switch {
 	case r.SelectedNode == "":
@@ -76,8 +76,8 @@ func (r Request) NeedsTerms() bool {
 	}
 }
 
-// Facts is what a requirement depends on besides the request.
-type Facts struct {
+// NodeFacts is what a requirement depends on besides the request.
+type NodeFacts struct {
 	// Node is the segment of the selected node, if there is one.
 	Node Segment
 	// Keys are the topology keys that the driver registered on the selected node or, if none is
@@ -102,7 +102,7 @@ type Facts struct {
 // Require returns the accessibility requirement for a request, or nil if it needs none. The
 // preferred terms are a rotation of the requisite ones, unless Near or Hint moves some to the
 // front. The result shares its terms with other results and must not be changed.
-func Require(req Request, facts Facts) (*csi.TopologyRequirement, error) {
+func Require(req Request, facts NodeFacts) (*csi.TopologyRequirement, error) {
 	// A driver without topology keys has no segments, which matters if the terms come from nodes.
 	if facts.Keyless && (req.SelectedNode != "" || req.NeedsTerms()) {
 		return nil, checkKeyless(req)
@@ -151,7 +151,7 @@ func checkKeyless(r Request) error {
 }
 
 // requireNode is Require for a claim with a selected node.
-func requireNode(req Request, facts Facts) (*csi.TopologyRequirement, error) {
+func requireNode(req Request, facts NodeFacts) (*csi.TopologyRequirement, error) {
 	if req.Strict {
 		if len(req.AllowedTopologies) > 0 && !satisfies(facts.Node, req.AllowedTopologies) {
 			return nil, fmt.Errorf("topology {%s} of the selected node %q is not in allowedTopologies %s%s",
@@ -173,7 +173,7 @@ func requireNode(req Request, facts Facts) (*csi.TopologyRequirement, error) {
 }
 
 // adviseLabels returns advice to append to an error if allowedTopologies name keys the driver lacks.
-func adviseLabels(r Request, f Facts) string {
+func adviseLabels(r Request, f NodeFacts) string {
 	if r.KeepNodeTopology || len(otherKeys(r.AllowedTopologies, f.Keys)) == 0 {
 		return ""
 	}
@@ -181,7 +181,7 @@ func adviseLabels(r Request, f Facts) string {
 }
 
 // requisite returns the required terms. They are empty only if allowedTopologies expand to nothing.
-func requisite(req Request, facts Facts) (*Terms, error) {
+func requisite(req Request, facts NodeFacts) (*Terms, error) {
 	// allowedTopologies become the terms directly, unless they must filter the cluster's segments.
 	if len(req.AllowedTopologies) > 0 && (isEmptyTopology(req.AllowedTopologies) || !req.NeedsTerms()) {
 		return facts.Expansions.terms(req.AllowedTopologies)

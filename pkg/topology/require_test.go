@@ -351,7 +351,7 @@ func TestKeptTermsAreShared(t *testing.T) {
 	}
 	require := func(node, allowed string) []*csi.Topology {
 		t.Helper()
-		got, err := Require(Request{SelectedNode: "n4", KeepNodeTopology: true, AllowedTopologies: allow(allowed)}, Facts{Node: one(node), Terms: f.Terms})
+		got, err := Require(Request{SelectedNode: "n4", KeepNodeTopology: true, AllowedTopologies: allow(allowed)}, NodeFacts{Node: one(node), Terms: f.Terms})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -306,7 +306,7 @@ func TestMessagesAreShort(t *testing.T) {
 	}
 	values := strings.Repeat("v|", 500) + "v"
 	_, err := Require(Request{SelectedNode: "n1", KeepNodeTopology: true, AllowedTopologies: allow(slices.Repeat([]string{"zone=" + values}, 100)...)},
-		Facts{Node: one("host=z"), Terms: NewTerms(segments[:50])})
+		NodeFacts{Node: one("host=z"), Terms: NewTerms(segments[:50])})
 	if err == nil || len(err.Error()) > 4_000 || !strings.Contains(err.Error(), "and ") {
 		t.Errorf("error of %d bytes", len(err.Error()))
 	}

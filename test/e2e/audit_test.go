@@ -35,7 +35,7 @@ func TestAuditFindsUnmatchedVolumes(t *testing.T) {
 		}
 		return report
 	}
-	want := audit.Report{Driver: s.Driver.Name(), Volumes: 1, PersistentVolumes: 1, Unaccounted: []audit.Volume{}, Missing: []audit.PersistentVolume{}}
+	want := audit.Report{Driver: s.Driver.Name(), Volumes: 1, PersistentVolumes: 1, Unaccounted: []audit.ListedVolume{}, Missing: []audit.PersistentVolume{}}
 	if diff := cmp.Diff(want, runAudit()); diff != "" {
 		t.Errorf("one volume with its PersistentVolume (-want +got):\n%s", diff)
 	}
@@ -57,7 +57,7 @@ func TestAuditFindsUnmatchedVolumes(t *testing.T) {
 	if err := d.DeleteVolume(t.Context(), &csi.DeleteVolumeRequest{VolumeId: pv.Spec.CSI.VolumeHandle}); err != nil {
 		t.Fatal(err)
 	}
-	want.Unaccounted = []audit.Volume{{ID: leaked.GetVolumeId(), CapacityBytes: 1 << 30}}
+	want.Unaccounted = []audit.ListedVolume{{ID: leaked.GetVolumeId(), CapacityBytes: 1 << 30}}
 	want.Missing = []audit.PersistentVolume{{Name: pv.Name, VolumeID: pv.Spec.CSI.VolumeHandle, Phase: corev1.VolumeBound, Claim: s.Namespace + "/" + sourceClaim}}
 	if diff := cmp.Diff(want, runAudit()); diff != "" {
 		t.Errorf("a leaked and a missing volume (-want +got):\n%s", diff)

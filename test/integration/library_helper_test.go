@@ -43,7 +43,7 @@ var (
 func (u *libraryProvisioner) SupportsBlock(context.Context) bool { return true }
 
 func (u *libraryProvisioner) Provision(ctx context.Context, o library.ProvisionOptions) (*corev1.PersistentVolume, library.ProvisioningState, error) {
-	facts := provisioning.Facts{Claim: o.PVC, Class: o.StorageClass, Translated: o.StorageClass, SelectedNode: o.SelectedNodeName, Granted: true}
+	facts := provisioning.PlanFacts{Claim: o.PVC, Class: o.StorageClass, Translated: o.StorageClass, SelectedNode: o.SelectedNodeName, Granted: true}
 	facts.Source, facts.SourceErr = source.Of(o.PVC, false)
 	plan, _, err := provisioning.MakePlan(facts, u.settings)
 	if outcome.Of(err) == outcome.NotOurs {

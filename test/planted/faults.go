@@ -255,7 +255,7 @@ func init() {
 	for i, g := range guards {
 		switch os.Getenv("` + faultVariable + `") {
 		case g.kind:
-			guards[i].judge = func(*Facts) Verdict { return Verdict{} }
+			guards[i].judge = func(*PVFacts) Verdict { return Verdict{} }
 		case "` + listGuards + `":
 			os.Stdout.WriteString(g.kind + "\n")
 			if i == len(guards)-1 {

@@ -55,7 +55,7 @@ type Provisioner interface {
 
 	// UpcomingVolumes returns the volumes of other claims that are about to get a PV, and that may
 	// have the data of v.
-	UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume
+	UpcomingVolumes(v provisioning.BackingVolume, claim types.UID) []provisioning.BackingVolume
 	// Clones returns the unfinished clones of a claim's volume. released is when that volume was released.
 	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
 	// Circumstances returns what the provisioner knows about a pending claim that may get the volume of

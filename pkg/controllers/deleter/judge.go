@@ -17,7 +17,7 @@ import (
 // facts that it follows from.
 type judgement struct {
 	guard.Verdict
-	facts guard.Facts
+	facts guard.PVFacts
 	// isLive reports that the facts are from the API server, so that checking again costs requests.
 	isLive bool
 	// cachedTwins are the other volumes with the same data, as the caches had them before any live read.
@@ -25,7 +25,7 @@ type judgement struct {
 }
 
 // judgeCached judges v by the informer caches and the memory of this process. It sends no request.
-func (c *Controller) judgeCached(v provisioning.Volume) judgement {
+func (c *Controller) judgeCached(v provisioning.BackingVolume) judgement {
 	caches := c.cachesFor(v.PV)
 	judged := c.judge(v, guard.Objects{
 		Settings:      c.settings,
@@ -69,7 +69,7 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 	return judged
 }
 
-func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (judged judgement) {
+func (c *Controller) judge(v provisioning.BackingVolume, objects guard.Objects) (judged judgement) {
 	judged.facts, judged.Verdict = objects.Judge(v, time.Now())
 	// If an earlier attempt has kept the volume for a twin, that twin still counts even if it is
 	// gone by now. A retry must not delete the data that was kept.
@@ -81,7 +81,7 @@ func (c *Controller) judge(v provisioning.Volume, objects guard.Objects) (judged
 }
 
 // addMemory adds what only this process knows to the facts about a volume or one of its twins.
-func (c *Controller) addMemory(facts *guard.Facts) {
+func (c *Controller) addMemory(facts *guard.PVFacts) {
 	pv := facts.Volume.PV
 	pvState := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
@@ -131,7 +131,7 @@ func (o *cachedObjects) othersAsking(pvName string) []*corev1.PersistentVolumeCl
 }
 
 // othersUpcoming returns the volumes of other PVCs that have no PV yet, and may have the data of v.
-func (o *cachedObjects) othersUpcoming(v provisioning.Volume) []provisioning.Volume {
-	hasPV := func(other provisioning.Volume) bool { return other.PV != nil }
+func (o *cachedObjects) othersUpcoming(v provisioning.BackingVolume) []provisioning.BackingVolume {
+	hasPV := func(other provisioning.BackingVolume) bool { return other.PV != nil }
 	return slices.DeleteFunc(o.provisioner.UpcomingVolumes(v, o.ownClaim), hasPV)
 }

@@ -68,7 +68,7 @@ func (w *world) wantCallWithin(from, earliest, latest time.Duration) {
 	}
 }
 
-func (w *world) waitsFor(v provisioning.Volume) string {
+func (w *world) waitsFor(v provisioning.BackingVolume) string {
 	deleting, _ := w.controller.deletions.Await(types.UID("new-"+v.Claim.Name), v, nil, func(types.UID) {})
 	return deleting
 }

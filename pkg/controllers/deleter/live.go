@@ -126,7 +126,7 @@ func (c *Controller) sameDeletion(planned, current *corev1.PersistentVolume) boo
 
 // volumeOf returns the volume of pv, which may be a twin. If pv names the StorageClass that was
 // read, the volume has the live class instead of the cached one.
-func (live *liveObjects) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
+func (live *liveObjects) volumeOf(pv *corev1.PersistentVolume) provisioning.BackingVolume {
 	v := live.reader.VolumeOf(pv)
 	if storagehelpers.GetPersistentVolumeClass(pv) == storagehelpers.GetPersistentVolumeClass(live.pv) {
 		v.Class = live.class

@@ -26,7 +26,7 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 		return err
 	}
 	for _, twin := range cached.facts.Twins {
-		candidates = append(candidates, twin.Volume)
+		candidates = append(candidates, twin.BackingVolume)
 	}
 	for _, twin := range candidates {
 		if twin.PV != nil && twin.Name != cached.facts.Volume.Name {
@@ -74,9 +74,9 @@ func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) er
 }
 
 // sharing returns the twins of v that were read and, unless onlyTwins is set, the other cached ones.
-func (live *liveObjects) sharing(v provisioning.Volume) (twins []provisioning.Volume) {
+func (live *liveObjects) sharing(v provisioning.BackingVolume) (twins []provisioning.BackingVolume) {
 	if !live.onlyTwins {
-		twins = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.Volume) bool {
+		twins = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.BackingVolume) bool {
 			_, wasRead := live.twins[twin.Name]
 			return wasRead
 		})

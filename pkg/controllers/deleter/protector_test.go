@@ -182,7 +182,7 @@ func TestDelayInDaysStillCountsForAWorkerThatMissedItsConversion(t *testing.T) {
 		})
 		w.wantCopy("24h")
 
-		facts := guard.Facts{Volume: provisioning.Volume{PV: released}, Now: time.Now()}
+		facts := guard.PVFacts{Volume: provisioning.BackingVolume{PV: released}, Now: time.Now()}
 		w.controller.protector.AddDelay(&facts)
 		if got := facts.Delay; got.Err != nil || got.Duration != day {
 			w.Errorf("the version before the conversion has the delay %s and the error %v, want %s", got.Duration, got.Err, day)

@@ -30,7 +30,7 @@ import (
 // no rescue, because the call may have failed.
 
 // needsStamp reports whether a new PVC can get the directory or the handle of v.
-func needsStamp(v provisioning.Volume) bool {
+func needsStamp(v provisioning.BackingVolume) bool {
 	// The request is gone, so it is rebuilt from the class. It always gets the names of the PVC, which a
 	// driver can also learn without --extra-create-metadata.
 	parameters := map[string]string{}

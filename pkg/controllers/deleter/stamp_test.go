@@ -26,7 +26,7 @@ func stamped(b *fixture.PVBuilder, ago time.Duration) *fixture.PVBuilder {
 	return b.Annotation(wellknown.AnnDeletionSent, time.Now().Add(-ago).UTC().Format(time.RFC3339))
 }
 
-func (w *world) sharedDirectory() provisioning.Volume {
+func (w *world) sharedDirectory() provisioning.BackingVolume {
 	return w.controller.reader.VolumeOf(inDirectory(released("new")))
 }
 

@@ -137,7 +137,7 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)
-		takesCareOfData := func(other provisioning.Volume) bool {
+		takesCareOfData := func(other provisioning.BackingVolume) bool {
 			mayVanishUnreported := other.PV.Status.Phase == corev1.VolumeAvailable && !guard.Retains(other.PV)
 			return guard.HoldsData(other, v) && !mayVanishUnreported
 		}
@@ -148,7 +148,7 @@ func (c *Controller) reportVanished(ctx context.Context, name string) {
 	}
 }
 
-func eventVanished(v provisioning.Volume) provisioning.Event {
+func eventVanished(v provisioning.BackingVolume) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
 		"The PersistentVolume was removed before this sidecar had deleted volume %q. Unless another instance has deleted it, "+
 			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it%s",

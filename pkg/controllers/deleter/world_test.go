@@ -251,13 +251,15 @@ func (w *world) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 
 func (*world) OnReconnect(func()) {}
 
-func (*world) PVExists(context.Context, *corev1.PersistentVolume)                   {}
-func (w *world) OnOperationChange(f func(types.UID))                                { w.operationChanged = f }
-func (*world) UpcomingVolumes(provisioning.Volume, types.UID) []provisioning.Volume { return nil }
-func (w *world) ClearForDeletion(types.UID, string) bool                            { return !w.recorded.Load() }
-func (*world) ClearForRetention(*corev1.PersistentVolume) error                     { return nil }
-func (*world) Clones(*corev1.ObjectReference, time.Time) []guard.Clone              { return nil }
-func (*world) Circumstances(types.UID) rebind.Circumstances                         { return rebind.Circumstances{} }
+func (*world) PVExists(context.Context, *corev1.PersistentVolume) {}
+func (w *world) OnOperationChange(f func(types.UID))              { w.operationChanged = f }
+func (*world) UpcomingVolumes(provisioning.BackingVolume, types.UID) []provisioning.BackingVolume {
+	return nil
+}
+func (w *world) ClearForDeletion(types.UID, string) bool               { return !w.recorded.Load() }
+func (*world) ClearForRetention(*corev1.PersistentVolume) error        { return nil }
+func (*world) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
+func (*world) Circumstances(types.UID) rebind.Circumstances            { return rebind.Circumstances{} }
 
 func (w *world) AwaitRecords(ctx context.Context) {
 	if left := time.Until(w.began.Add(w.recordsTake)); left > 0 {

@@ -21,7 +21,7 @@ import (
 // judge asks the guards whether the PersistentVolume may be removed. claim is the PVC that its
 // claimRef names, and is nil if that doesn't exist or wasn't read.
 func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeClaim) guard.Verdict {
-	volume := provisioning.Volume{Name: released.pv.Name, PV: released.pv, Claim: guard.ClaimOf(released.pv)}
+	volume := provisioning.BackingVolume{Name: released.pv.Name, PV: released.pv, Claim: guard.ClaimOf(released.pv)}
 	volume.Class = c.cfg.Cache.Class(storagehelpers.GetPersistentVolumeClass(released.pv))
 
 	objects := guard.Objects{
@@ -30,7 +30,7 @@ func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeCl
 		Asking:        c.cfg.Cache.ClaimsAskingFor,
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
 		// Complete adds the delete delay, and the extra wait that makes up for a fast local clock.
-		Complete: func(f *guard.Facts) {
+		Complete: func(f *guard.PVFacts) {
 			f.Delay = f.Settings.DeletionDelay(released.pv, volume.Class, released.seen)
 			f.Postponement = c.cfg.Clock.Postponement(released.pv, released.seen, f.Now)
 		},

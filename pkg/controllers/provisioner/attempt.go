@@ -58,7 +58,7 @@ func (c *Controller) attempt(ctx context.Context, p *pass, class *storagev1.Stor
 // plan reads the objects that the request depends on, and builds the plan. It has no side effects.
 func (c *Controller) plan(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (provisioning.Facts, *provisioning.Plan, error) {
+) (provisioning.PlanFacts, *provisioning.Plan, error) {
 	ctx, span := trace.Child(ctx, spanPlan)
 	defer span.End()
 	facts := c.reader.Facts(ctx, claim, class, provisioning.Placement{Node: volume.SelectedNode(claim)})
@@ -113,7 +113,7 @@ func (c *Controller) readSecret(
 }
 
 // planFailed ends an attempt for which no request can be built.
-func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning.Facts, err error) loop.Result {
+func (c *Controller) planFailed(ctx context.Context, p *pass, facts provisioning.PlanFacts, err error) loop.Result {
 	if outcome.Of(err) != outcome.NotOurs {
 		c.events.Record(p.claim, provisioning.EventProvisioning(p.claim))
 		return c.fail(ctx, p, err)

@@ -142,7 +142,7 @@ func TestCheckUnusedReadsAllPages(t *testing.T) {
 			return true, page, nil
 		})
 		for handle, inUse := range map[string]bool{"h": true, "another": false} {
-			if err := w.c.reader.CheckVolumeUnused(t.Context(), provisioning.Volume{Handle: handle}); errors.Is(err, provisioning.ErrVolumeInUse) != inUse || (err != nil) != inUse {
+			if err := w.c.reader.CheckVolumeUnused(t.Context(), provisioning.BackingVolume{Handle: handle}); errors.Is(err, provisioning.ErrVolumeInUse) != inUse || (err != nil) != inUse {
 				t.Errorf("%s: %v", handle, err)
 			}
 			if !slices.Equal(asked, []string{"", "second"}) {
@@ -261,7 +261,7 @@ func TestHandleInCacheNeedsNoRequest(t *testing.T) {
 	inWorld(t, nil, func(t *testing.T, w *world) {
 		w.put(fixture.PV("static").Driver(driverName).Handle("h").Obj())
 		w.api.failing(func(string, string, string) error { return errors.New("no connection") })
-		if err := w.c.reader.CheckVolumeUnused(t.Context(), provisioning.Volume{Handle: "h"}); !errors.Is(err, provisioning.ErrVolumeInUse) {
+		if err := w.c.reader.CheckVolumeUnused(t.Context(), provisioning.BackingVolume{Handle: "h"}); !errors.Is(err, provisioning.ErrVolumeInUse) {
 			t.Errorf("error %v", err)
 		}
 	})

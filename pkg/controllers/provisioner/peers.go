@@ -89,7 +89,7 @@ func (c *Controller) OnOperationChange(changed func(claim types.UID)) {
 // UpcomingVolumes returns the volumes of other claims that may share data with v, and whose
 // PersistentVolume is about to be created or isn't cached yet. Call it before you read the cache of
 // PersistentVolumes. It is safe for concurrent use.
-func (c *Controller) UpcomingVolumes(v provisioning.Volume, claim types.UID) []provisioning.Volume {
+func (c *Controller) UpcomingVolumes(v provisioning.BackingVolume, claim types.UID) []provisioning.BackingVolume {
 	return c.sharing.Upcoming(v, claim)
 }
 

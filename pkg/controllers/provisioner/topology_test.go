@@ -81,7 +81,7 @@ type withoutNodes struct {
 }
 
 func (withoutNodes) Require(_ context.Context, r topology.Request) (*csi.TopologyRequirement, error) {
-	return topology.Require(r, topology.Facts{})
+	return topology.Require(r, topology.NodeFacts{})
 }
 
 func TestReducedTopologyKeepsAllowedTopologies(t *testing.T) {

@@ -262,7 +262,7 @@ func (p *player) judgeVolumes(v view, decided map[string]string) {
 		}
 	}
 
-	unsaved := provisioning.Volume{Name: "unsaved", Handle: "shared"}
+	unsaved := provisioning.BackingVolume{Name: "unsaved", Handle: "shared"}
 	decided["deletion without a PV"] = fmt.Sprint(provisioning.CheckUnused(unsaved, v.Sharing(unsaved)))
 }
 

@@ -81,7 +81,7 @@ func (w *Waker) Run(ctx context.Context) {
 //
 // A claim waits only for a condition that was false when its facts were read. If it waited for a
 // source that was ready all along, each poll would retry the claim.
-func (w *Waker) Observe(facts provisioning.Facts, err error) {
+func (w *Waker) Observe(facts provisioning.PlanFacts, err error) {
 	w.cachePoller.forget(facts.Claim.UID)
 	w.snapshotPoller.forget(facts.Claim.UID)
 	w.attributesPoller.forget(facts.Claim.UID)
@@ -111,7 +111,7 @@ func (w *Waker) Observe(facts provisioning.Facts, err error) {
 
 // The following await methods don't block. Each registers a condition with a poller.
 
-func (w *Waker) awaitTopology(facts provisioning.Facts) {
+func (w *Waker) awaitTopology(facts provisioning.PlanFacts) {
 	topologies := w.cfg.Reader.Topologies
 	if topologies == nil {
 		return

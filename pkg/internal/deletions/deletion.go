@@ -13,7 +13,7 @@ import (
 // deletion is what is known about the DeleteVolume calls for one volume. The driver may keep working
 // on a call that has timed out, so PVCs that would get the same data have to wait.
 type deletion struct {
-	volume provisioning.Volume
+	volume provisioning.BackingVolume
 	// announced is set between Tracker.Begin and Tracker.End. It makes PVCs wait in any phase.
 	announced bool
 	phase     phase
@@ -126,7 +126,7 @@ func (d *deletion) isOver(now time.Time) bool {
 }
 
 // holdsBack reports whether v must not be created while the driver may be working on the deletion.
-func (d *deletion) holdsBack(v provisioning.Volume) bool {
+func (d *deletion) holdsBack(v provisioning.BackingVolume) bool {
 	if v.Handle != "" && v.Handle == d.volume.Handle {
 		return true
 	}

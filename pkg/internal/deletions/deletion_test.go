@@ -16,11 +16,11 @@ import (
 func TestTableOfPhases(t *testing.T) {
 	t.Parallel()
 	const uid = "uid"
-	withPV := provisioning.Volume{Handle: "disk", PV: &corev1.PersistentVolume{}}
-	withoutPV := provisioning.Volume{Handle: "disk"}
+	withPV := provisioning.BackingVolume{Handle: "disk", PV: &corev1.PersistentVolume{}}
+	withoutPV := provisioning.BackingVolume{Handle: "disk"}
 	noAnswer := status.Error(codes.DeadlineExceeded, "no answer")
 	refusal := status.Error(codes.FailedPrecondition, "in use")
-	call := func(v provisioning.Volume, sent bool, err error) func(*Tracker, pvOrClaimUID) {
+	call := func(v provisioning.BackingVolume, sent bool, err error) func(*Tracker, pvOrClaimUID) {
 		return func(tracker *Tracker, uid pvOrClaimUID) {
 			tracker.Begin(uid, v)
 			tracker.End(uid, sent, err)
@@ -66,7 +66,7 @@ func TestTableOfPhases(t *testing.T) {
 func TestHoldIsNotCutShort(t *testing.T) {
 	t.Parallel()
 	pv := &corev1.PersistentVolume{UID: "uid"}
-	v := provisioning.Volume{Name: "pv", Handle: "disk", PV: pv}
+	v := provisioning.BackingVolume{Name: "pv", Handle: "disk", PV: pv}
 	for name, story := range map[string]func(*Tracker){
 		"by an older stamp that a lagging cache shows": func(tracker *Tracker) {
 			tracker.Inherit(pv.UID, v, time.Now().Add(-time.Second))

@@ -62,7 +62,7 @@ func (t *Tracker) MayInheritStamp(at time.Time) bool {
 // Inherit records that an earlier process has sent a DeleteVolume call for v at sentAt, as the stamp on
 // a PV or the record of a cleanup shows. PVCs that would get the same data then wait, until a repeat of
 // the call succeeds or the call has settled. Inherit ignores a call that it already knows.
-func (t *Tracker) Inherit(uid pvOrClaimUID, v provisioning.Volume, sentAt time.Time) {
+func (t *Tracker) Inherit(uid pvOrClaimUID, v provisioning.BackingVolume, sentAt time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	// The call has ended with its deadline, or with its process. The second bound also limits the wait

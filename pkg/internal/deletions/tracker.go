@@ -116,7 +116,7 @@ func (t *Tracker) MayInherit(at time.Time) bool {
 
 // Begin announces a DeleteVolume call for v. The caller must then check that no volume with the same
 // data is being created, and call End whether or not it sends the call.
-func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
+func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.BackingVolume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.deletionOf(uid, v).announced = true
@@ -124,14 +124,14 @@ func (t *Tracker) Begin(uid pvOrClaimUID, v provisioning.Volume) {
 
 // Expect records that v is about to be deleted, and that only a lagging watch holds that up. A PVC with
 // the name of its old PVC then waits until the deleter has acted, for MaxHold at most.
-func (t *Tracker) Expect(pv pvUID, v provisioning.Volume) {
+func (t *Tracker) Expect(pv pvUID, v provisioning.BackingVolume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.deletionOf(pv, v).expectedUntil = time.Now().Add(MaxHold)
 }
 
 // deletionOf returns the deletion of v, which it adds if necessary. The caller must hold mu.
-func (t *Tracker) deletionOf(uid pvOrClaimUID, v provisioning.Volume) *deletion {
+func (t *Tracker) deletionOf(uid pvOrClaimUID, v provisioning.BackingVolume) *deletion {
 	d := t.deletions[uid]
 	if d == nil {
 		d = &deletion{}
@@ -282,7 +282,7 @@ func (t *Tracker) update(uid pvOrClaimUID, apply func(*deletion)) {
 //
 // released are the volumes with that data for which an earlier process may have called DeleteVolume.
 func (t *Tracker) Await(
-	claim claimUID, v provisioning.Volume, released []provisioning.Volume, wake func(claim claimUID),
+	claim claimUID, v provisioning.BackingVolume, released []provisioning.BackingVolume, wake func(claim claimUID),
 ) (deletingVolume string, until time.Time) {
 	var repeat func(pvName string)
 	defer func() { // This runs after mu is unlocked.
@@ -321,7 +321,7 @@ func (t *Tracker) Await(
 
 // assumeInherited records that an earlier process may have begun to delete each released volume of
 // which nothing else is known. The caller must hold mu.
-func (t *Tracker) assumeInherited(released []provisioning.Volume) {
+func (t *Tracker) assumeInherited(released []provisioning.BackingVolume) {
 	for _, other := range released {
 		if uid := other.PV.UID; !t.notInherited[uid] && t.deletions[uid] == nil {
 			t.add(uid, &deletion{volume: other, settlesAt: t.settledAfter(t.startedAt), phase: inherited})

@@ -9,7 +9,7 @@
 // # The ordinary path
 //
 //  1. gather.go collects the facts about a volume and its twins from the Objects.
-//  2. facts.go declares those Facts.
+//  2. facts.go declares those PVFacts.
 //  3. guards.go has the table of guards, and asks them in order.
 //  4. verdict.go declares the result.
 //

@@ -13,13 +13,13 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
-// Facts are what the guards, which are the conditions for DeleteVolume, need to know about a
+// PVFacts are what the guards, which are the conditions for DeleteVolume, need to know about a
 // PersistentVolume (PV) and its volume. They are read-only.
-type Facts struct {
+type PVFacts struct {
 	Settings provisioning.Settings
 	Now      time.Time
 	// Volume has the PV that is judged, and its StorageClass.
-	Volume provisioning.Volume
+	Volume provisioning.BackingVolume
 	// Delay says how long the volume is kept after its release.
 	Delay provisioning.DeletionDelay
 	// Postponement is how much later the delay ends because Now is ahead of the API server's clock.
@@ -56,7 +56,7 @@ type Clone struct {
 // HadDelay reports whether the volume has had a delete delay, even one that was cut short. During a
 // delay, other volumes may have begun to use its directory. external-provisioner, which has no
 // delay, would have deleted the volume before that.
-func (f *Facts) HadDelay() bool {
+func (f *PVFacts) HadDelay() bool {
 	pv := f.Volume.PV
 	if pv.DeletionTimestamp != nil { // Deleting a PV ends its delay, but that delay still counts here.
 		pv = delay.AsReleased(pv)
@@ -67,10 +67,10 @@ func (f *Facts) HadDelay() bool {
 	return isSet(configured) || isSet(annotatedOnPV)
 }
 
-func (f *Facts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
+func (f *PVFacts) isInDelay() bool { return f.Delay.Holds(f.Now.Add(-f.Postponement)) }
 
 // Sought returns the volume with which to search for twins. Some twins count only for some volumes.
-func (f *Facts) Sought() provisioning.Volume {
+func (f *PVFacts) Sought() provisioning.BackingVolume {
 	v := f.Volume
 	if v.Directory.Family == directory.AccessPoint && !f.HadDelay() {
 		// A shared EFS directory blocks a deletion only after a delay (see noDoubtfulTwin).
@@ -83,7 +83,7 @@ func (f *Facts) Sought() provisioning.Volume {
 }
 
 // heedsStaticNFS reports whether a hand-written NFS PV with the volume's path is a twin.
-func (f *Facts) heedsStaticNFS() bool {
+func (f *PVFacts) heedsStaticNFS() bool {
 	if f.isInDelay() { // The usual Retain policy of such a PV would end the delay.
 		return false
 	}
@@ -95,8 +95,8 @@ func (f *Facts) heedsStaticNFS() bool {
 // VolumeOf returns the volume of pv. class is the StorageClass that pv names, or nil if there is none.
 func VolumeOf(
 	s provisioning.Settings, pv *corev1.PersistentVolume, handle string, class *storagev1.StorageClass, now time.Time,
-) provisioning.Volume {
-	return provisioning.Volume{
+) provisioning.BackingVolume {
+	return provisioning.BackingVolume{
 		Name:      pv.Name,
 		Handle:    handle,
 		PV:        pv,
@@ -115,7 +115,7 @@ func ClaimOf(pv *corev1.PersistentVolume) types.NamespacedName {
 	return types.NamespacedName{}
 }
 
-// AsksByName reports whether the claim names a PV in volumeName and isn't bound, as in Facts.Asking.
+// AsksByName reports whether the claim names a PV in volumeName and isn't bound, as in PVFacts.Asking.
 func AsksByName(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Spec.VolumeName != "" && claim.Status.Phase != corev1.ClaimBound
 }

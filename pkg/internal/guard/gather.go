@@ -22,9 +22,9 @@ const Crowd = 16
 type Objects struct {
 	Settings provisioning.Settings
 	// Volume returns the volume of the PersistentVolume with that name. Its PV is nil if there is none.
-	Volume func(pvName string) provisioning.Volume
+	Volume func(pvName string) provisioning.BackingVolume
 	// Sharing returns the volumes whose data DeleteVolume for v may erase. It may include v.
-	Sharing func(v provisioning.Volume) []provisioning.Volume
+	Sharing func(v provisioning.BackingVolume) []provisioning.BackingVolume
 	// Claim returns the PVC of that name, or nil if there is none.
 	Claim func(namespace, name string) *corev1.PersistentVolumeClaim
 	// Asking returns the unbound PVCs that name the PV in volumeName.
@@ -33,10 +33,10 @@ type Objects struct {
 
 	// Upcoming is like Sharing, for volumes that have no PV yet. It and the following fields are
 	// optional.
-	Upcoming func(v provisioning.Volume) []provisioning.Volume
+	Upcoming func(v provisioning.BackingVolume) []provisioning.BackingVolume
 	// Complete adds the facts that no Kubernetes object shows. It is called for the volume, and for
 	// each twin that has a PV other than a hand-written NFS PV.
-	Complete func(f *Facts)
+	Complete func(f *PVFacts)
 	// Circumstances returns what the provisioner knows about a pending PVC.
 	Circumstances func(claim *corev1.PersistentVolumeClaim) rebind.Circumstances
 	// Holders makes it cheap to judge a volume with many twins.
@@ -44,7 +44,7 @@ type Objects struct {
 }
 
 // Judge gathers the facts about v, and returns them with their verdict.
-func (o Objects) Judge(v provisioning.Volume, now time.Time) (Facts, Verdict) {
+func (o Objects) Judge(v provisioning.BackingVolume, now time.Time) (PVFacts, Verdict) {
 	facts := o.ownFacts(v, now)
 	if !volume.ShouldDelete(v.PV) {
 		return facts, Judge(facts)
@@ -88,8 +88,8 @@ func (v Verdict) needsNoOtherTwin() bool {
 }
 
 // ownFacts gathers the facts that concern only v.
-func (o Objects) ownFacts(v provisioning.Volume, now time.Time) Facts {
-	facts := Facts{Settings: o.Settings, Now: now, Volume: v, Delay: o.Settings.DeletionDelay(v.PV, v.Class, now)}
+func (o Objects) ownFacts(v provisioning.BackingVolume, now time.Time) PVFacts {
+	facts := PVFacts{Settings: o.Settings, Now: now, Volume: v, Delay: o.Settings.DeletionDelay(v.PV, v.Class, now)}
 	if attachments := o.AttachmentsOf(v.Name); len(attachments) > 0 {
 		facts.Attachment = attachments[0]
 	}
@@ -106,11 +106,11 @@ func (o Objects) ownFacts(v provisioning.Volume, now time.Time) Facts {
 	return facts
 }
 
-func (o Objects) twins(v provisioning.Volume, now time.Time) (twins []*Twin) {
+func (o Objects) twins(v provisioning.BackingVolume, now time.Time) (twins []*Twin) {
 	// Upcoming is asked first. In the other order, a volume that gets its PV meanwhile would be missed.
 	if o.Upcoming != nil {
 		for _, upcoming := range o.Upcoming(v) {
-			twins = append(twins, &Twin{Volume: upcoming})
+			twins = append(twins, &Twin{BackingVolume: upcoming})
 		}
 	}
 	for _, other := range o.Sharing(v) {
@@ -121,9 +121,9 @@ func (o Objects) twins(v provisioning.Volume, now time.Time) (twins []*Twin) {
 	return twins
 }
 
-func (o Objects) twin(v provisioning.Volume, now time.Time) *Twin {
+func (o Objects) twin(v provisioning.BackingVolume, now time.Time) *Twin {
 	if v.Directory.Family == directory.StaticNFS { // No driver deletes it, so it always needs its data.
-		return &Twin{Volume: v, ownVerdict: Verdict{Action: Ignore}}
+		return &Twin{BackingVolume: v, ownVerdict: Verdict{Action: Ignore}}
 	}
 	return NewTwin(o.ownFacts(v, now))
 }
@@ -137,12 +137,12 @@ type indexKey struct {
 	path   string
 }
 
-func keysOf(v provisioning.Volume) [2]indexKey {
+func keysOf(v provisioning.BackingVolume) [2]indexKey {
 	return [...]indexKey{{handle: v.Handle}, {path: v.Directory.Path}}
 }
 
 // Add adds the PersistentVolume of v.
-func (index Index) Add(v provisioning.Volume) {
+func (index Index) Add(v provisioning.BackingVolume) {
 	for _, key := range keysOf(v) {
 		if key != (indexKey{}) {
 			index[key] = append(index[key], v.PV)
@@ -152,7 +152,7 @@ func (index Index) Add(v provisioning.Volume) {
 
 // Candidates returns the PVs that have the handle of v or the path that it erases. Some may appear
 // twice. The caller may modify the slice.
-func (index Index) Candidates(v provisioning.Volume) []*corev1.PersistentVolume {
+func (index Index) Candidates(v provisioning.BackingVolume) []*corev1.PersistentVolume {
 	if !v.Directory.Known {
 		return slices.Clone(index[indexKey{handle: v.Handle}])
 	}

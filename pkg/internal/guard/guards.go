@@ -41,7 +41,7 @@ type guard struct {
 	// cleanup calls no driver, so it skips the guards that only protect others from DeleteVolume.
 	appliesToCleanup bool
 	// judge returns a Verdict with a Cause if the guard holds the volume.
-	judge func(f *Facts) Verdict
+	judge func(f *PVFacts) Verdict
 }
 
 // guards are in the order in which they are evaluated. Each relies on those before it.
@@ -121,18 +121,18 @@ func (g *guard) check() provisioning.Check {
 }
 
 // Judge returns the verdict of the first guard that holds the volume.
-func Judge(f Facts) Verdict { return firstVerdict(&f, func(*guard) bool { return true }) }
+func Judge(f PVFacts) Verdict { return firstVerdict(&f, func(*guard) bool { return true }) }
 
 // JudgeCleanup decides whether a PV whose nodes are gone may be removed. Of the Objects, it needs
 // only Settings, Claim, Asking and AttachmentsOf.
-func (o Objects) JudgeCleanup(v provisioning.Volume, now time.Time) Verdict {
+func (o Objects) JudgeCleanup(v provisioning.BackingVolume, now time.Time) Verdict {
 	f := o.ownFacts(v, now)
 	return firstVerdict(&f, func(g *guard) bool { return g.appliesToCleanup })
 }
 
 func appliesToTwins(g *guard) bool { return !g.notForTwins }
 
-func firstVerdict(facts *Facts, applies func(*guard) bool) Verdict {
+func firstVerdict(facts *PVFacts, applies func(*guard) bool) Verdict {
 	for i := range guards {
 		g := &guards[i]
 		if !applies(g) {
@@ -149,7 +149,7 @@ func firstVerdict(facts *Facts, applies func(*guard) bool) Verdict {
 	return Verdict{Passed: len(guards)}
 }
 
-func driverMatches(f *Facts) Verdict {
+func driverMatches(f *PVFacts) Verdict {
 	pv := f.Volume.PV
 	driver := f.Settings.Driver
 	if f.Settings.OursPV(pv) {
@@ -172,7 +172,7 @@ func releaseGuards() (all []guard) {
 			statement:        check.Name,
 			action:           Ignore,
 			appliesToCleanup: true,
-			judge: func(f *Facts) Verdict {
+			judge: func(f *PVFacts) Verdict {
 				if check.Passes(f.Volume.PV) {
 					return Verdict{}
 				}
@@ -183,7 +183,7 @@ func releaseGuards() (all []guard) {
 	return all
 }
 
-func claimDeleted(f *Facts) Verdict {
+func claimDeleted(f *PVFacts) Verdict {
 	if err := f.Settings.CheckUnclaimed(f.Volume.PV, f.Claim); err != nil {
 		return Verdict{Cause: err, Claim: f.Claim}
 	}
@@ -199,7 +199,7 @@ func claimDeleted(f *Facts) Verdict {
 	return Verdict{}
 }
 
-func delayOver(f *Facts) Verdict {
+func delayOver(f *PVFacts) Verdict {
 	if !f.isInDelay() {
 		return Verdict{}
 	}
@@ -218,14 +218,14 @@ func delayOver(f *Facts) Verdict {
 var errRecorded = errors.New("the deletion waits until the CreateVolume operation of the volume has ended and its Lease " +
 	"is cleared. A call that got no response could recreate the volume. For details, run: " + hint.Plugin("operations"))
 
-func recordCleared(f *Facts) Verdict {
+func recordCleared(f *PVFacts) Verdict {
 	if !f.Recorded {
 		return Verdict{}
 	}
 	return Verdict{Cause: errRecorded, Operation: true}
 }
 
-func detached(f *Facts) Verdict {
+func detached(f *PVFacts) Verdict {
 	a := f.Attachment
 	if a == nil {
 		return Verdict{}
@@ -241,7 +241,7 @@ func detached(f *Facts) Verdict {
 
 // clonesFinished holds a volume while it is being cloned. A finalizer on the source PVC normally
 // prevents that case, but another sidecar may have removed the finalizer too early.
-func clonesFinished(f *Facts) Verdict {
+func clonesFinished(f *PVFacts) Verdict {
 	for _, clone := range f.Clones {
 		if clone.Until.IsZero() || f.Now.Before(clone.Until) {
 			return Verdict{Cause: fmt.Errorf("the deletion waits while the volume is being cloned for PVC %s", clone.Claim)}

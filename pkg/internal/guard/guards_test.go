@@ -21,13 +21,13 @@ const driverName = "d"
 
 var now = time.Unix(1e6, 0)
 
-type edit func(*Facts)
+type edit func(*PVFacts)
 
 // inDirectory returns a released volume of the claim with its name, in the directory that all such volumes share.
-func inDirectory(name string, edits ...edit) Facts {
+func inDirectory(name string, edits ...edit) PVFacts {
 	pv := fixture.PV(name).UID(name).ProvisionedBy(driverName).Phase(corev1.VolumeReleased).
 		BoundTo(fixture.Claim(name).UID("claim-" + name).Obj()).Obj()
-	o := Facts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: provisioning.Volume{
+	o := PVFacts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: provisioning.BackingVolume{
 		Name: name, Handle: "nas#dir#" + name, PV: pv, Claim: types.NamespacedName{Namespace: "default", Name: name},
 		Directory: directory.Directory{Family: directory.FileServer, Host: "nas", Path: "dir", Known: true},
 	}}
@@ -37,50 +37,52 @@ func inDirectory(name string, edits ...edit) Facts {
 	return o
 }
 
-func bound(o *Facts)     { o.Volume.PV.Status.Phase = corev1.VolumeBound }
-func available(f *Facts) { f.Volume.PV.Status.Phase = corev1.VolumeAvailable }
-func retained(o *Facts) {
+func bound(o *PVFacts)     { o.Volume.PV.Status.Phase = corev1.VolumeBound }
+func available(f *PVFacts) { f.Volume.PV.Status.Phase = corev1.VolumeAvailable }
+func retained(o *PVFacts) {
 	o.Volume.PV.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 }
-func inDelay(o *Facts)      { delayed(o) }
-func leaving(o *Facts)      { o.Leaving = true }
-func beingCreated(o *Facts) { o.Volume.PV, o.Volume.Handle = nil, "" }
-func static(o *Facts)       { o.Volume.Directory.Known = false }
-func givenUp(o *Facts) {
+func inDelay(o *PVFacts)      { delayed(o) }
+func leaving(o *PVFacts)      { o.Leaving = true }
+func beingCreated(o *PVFacts) { o.Volume.PV, o.Volume.Handle = nil, "" }
+func static(o *PVFacts)       { o.Volume.Directory.Known = false }
+func givenUp(o *PVFacts) {
 	o.Volume.PV.Finalizers, o.Volume.PV.DeletionTimestamp = nil, fixture.PV("").Terminating().Obj().DeletionTimestamp
 }
-func oneHandle(o *Facts) { o.Volume.Handle = "nas#dir#m" }
-func elsewhere(o *Facts) { o.Volume.Directory = directory.Directory{} }
-func askedFor(o *Facts) {
+func oneHandle(o *PVFacts) { o.Volume.Handle = "nas#dir#m" }
+func elsewhere(o *PVFacts) { o.Volume.Directory = directory.Directory{} }
+func askedFor(o *PVFacts) {
 	o.Claim = fixture.Claim(o.Volume.Name).UID("restored").Bound(o.Volume.Name).Obj()
 }
 
-func attached(f *Facts)    { f.Attachment = fixture.Attachment("va", driverName, f.Volume.Name, "node-1") }
-func recorded(f *Facts)    { f.Recorded = true }
-func archives(f *Facts)    { f.Volume.Directory.Archives = true }
-func otherHost(f *Facts)   { f.Volume.Directory.Host = "alias" }
-func accessPoint(f *Facts) { f.Volume.Directory.Family = directory.AccessPoint }
-func hadDelay(f *Facts)    { f.Volume.PV.Annotations[wellknown.AnnDeleteDelay] = "1s" }
-func foreign(f *Facts)     { f.Volume.PV.Annotations[wellknown.AnnProvisionedBy] = "other" }
-func terminating(f *Facts) {
+func attached(f *PVFacts) {
+	f.Attachment = fixture.Attachment("va", driverName, f.Volume.Name, "node-1")
+}
+func recorded(f *PVFacts)    { f.Recorded = true }
+func archives(f *PVFacts)    { f.Volume.Directory.Archives = true }
+func otherHost(f *PVFacts)   { f.Volume.Directory.Host = "alias" }
+func accessPoint(f *PVFacts) { f.Volume.Directory.Family = directory.AccessPoint }
+func hadDelay(f *PVFacts)    { f.Volume.PV.Annotations[wellknown.AnnDeleteDelay] = "1s" }
+func foreign(f *PVFacts)     { f.Volume.PV.Annotations[wellknown.AnnProvisionedBy] = "other" }
+func terminating(f *PVFacts) {
 	f.Volume.PV.DeletionTimestamp = fixture.PV("").Terminating().Obj().DeletionTimestamp
 }
 
-func otherClass(f *Facts) { f.Volume.PV.Spec.StorageClassName = "other" }
-func otherSecret(f *Facts) {
+func otherClass(f *PVFacts) { f.Volume.PV.Spec.StorageClassName = "other" }
+func otherSecret(f *PVFacts) {
 	f.Volume.PV.Annotations[wellknown.AnnDeletionSecretNamespace], f.Volume.PV.Annotations[wellknown.AnnDeletionSecretName] = "other", "keys"
 }
-func byHand(f *Facts) { delete(f.Volume.PV.Annotations, wellknown.AnnProvisionedBy) }
+func byHand(f *PVFacts) { delete(f.Volume.PV.Annotations, wellknown.AnnProvisionedBy) }
 
 // boundHandle adds a bound twin that has only the handle of the judged volume.
-func boundHandle(name string, edits ...edit) func(*Facts) {
+func boundHandle(name string, edits ...edit) func(*PVFacts) {
 	return with(inDirectory(name, append(edits, elsewhere, oneHandle, bound)...))
 }
 
-func with(others ...Facts) func(*Facts) {
-	return func(f *Facts) {
+func with(others ...PVFacts) func(*PVFacts) {
+	return func(f *PVFacts) {
 		for _, other := range others {
-			twin := &Twin{Volume: other.Volume}
+			twin := &Twin{BackingVolume: other.Volume}
 			if other.Volume.PV != nil {
 				twin = NewTwin(other)
 			}
@@ -89,12 +91,12 @@ func with(others ...Facts) func(*Facts) {
 	}
 }
 
-func delayed(f *Facts) {
+func delayed(f *PVFacts) {
 	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now.Add(time.Hour)}
 }
 
 // rebinds gives the volume a class that rebinds, and a delay that has just ended.
-func rebinds(f *Facts) {
+func rebinds(f *PVFacts) {
 	f.Volume.Class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnRebind, "always").Obj()
 	f.Volume.PV.Spec.StorageClassName = "c"
 	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now}
@@ -102,14 +104,14 @@ func rebinds(f *Facts) {
 
 // createdAgain gives the volume a pending claim of its old name, which came that long before now.
 func createdAgain(ago time.Duration) edit {
-	return func(f *Facts) {
+	return func(f *PVFacts) {
 		f.Claim = fixture.Claim(f.Volume.Name).UID("new").Class("c").Obj()
 		f.Claim.CreationTimestamp.Time = now.Add(-ago)
 	}
 }
 
-func all(edits ...func(*Facts)) func(*Facts) {
-	return func(f *Facts) {
+func all(edits ...func(*PVFacts)) func(*PVFacts) {
+	return func(f *PVFacts) {
 		for _, e := range edits {
 			e(f)
 		}
@@ -119,29 +121,29 @@ func all(edits ...func(*Facts)) func(*Facts) {
 // The judged volume has the name m. Each guard must hold it in at least one case.
 func TestJudge(t *testing.T) {
 	t.Parallel()
-	own := func(e edit) func(*Facts) { return func(f *Facts) { f.Volume = inDirectory("m", e).Volume } }
-	restored := func(f *Facts) { f.Claim = inDirectory("m", askedFor).Claim }
-	cloned := func(until time.Time) func(*Facts) {
-		return func(f *Facts) { f.Clones = []Clone{{types.NamespacedName{Namespace: "ns", Name: "clone"}, until}} }
+	own := func(e edit) func(*PVFacts) { return func(f *PVFacts) { f.Volume = inDirectory("m", e).Volume } }
+	restored := func(f *PVFacts) { f.Claim = inDirectory("m", askedFor).Claim }
+	cloned := func(until time.Time) func(*PVFacts) {
+		return func(f *PVFacts) { f.Clones = []Clone{{types.NamespacedName{Namespace: "ns", Name: "clone"}, until}} }
 	}
 	retainer := with(inDirectory("a", retained))
 	unused := Checks()
 	for name, tc := range map[string]struct {
-		edit                 func(*Facts)
+		edit                 func(*PVFacts)
 		want                 Action
 		guard, says          string
 		mayBeDeleting, warns bool
 	}{
 		"nothing holds it":     {edit: all()},
-		"another driver's":     {edit: func(f *Facts) { f.Settings.Driver = "e" }, want: Ignore, guard: DriverMatches, says: `"e"`},
+		"another driver's":     {edit: func(f *PVFacts) { f.Settings.Driver = "e" }, want: Ignore, guard: DriverMatches, says: `"e"`},
 		"Retain":               {edit: own(retained), want: Ignore, guard: "ReclaimPolicyDelete"},
 		"bound":                {edit: own(bound), want: Ignore, guard: "PhaseReleased"},
 		"it has no finalizer":  {edit: own(givenUp), want: Ignore, guard: "FinalizerPresent"},
-		"a deletion is undone": {edit: own(func(o *Facts) { o.Volume.PV.Spec.ClaimRef.UID = "" }), want: Ignore, guard: "ClaimRefHasUID"},
+		"a deletion is undone": {edit: own(func(o *PVFacts) { o.Volume.PV.Spec.ClaimRef.UID = "" }), want: Ignore, guard: "ClaimRefHasUID"},
 
-		"its claim exists":             {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("claim-m").Obj() }, want: AwaitCluster, guard: "ClaimDeleted"},
+		"its claim exists":             {edit: func(f *PVFacts) { f.Claim = fixture.Claim("m").UID("claim-m").Obj() }, want: AwaitCluster, guard: "ClaimDeleted"},
 		"a restored claim asks for it": {edit: restored, want: AwaitCluster, guard: "ClaimDeleted", says: "kubectl patch pv m "},
-		"a new claim has the name":     {edit: func(f *Facts) { f.Claim = fixture.Claim("m").UID("new").Obj() }},
+		"a new claim has the name":     {edit: func(f *PVFacts) { f.Claim = fixture.Claim("m").UID("new").Obj() }},
 		"its delay":                    {edit: delayed, want: AwaitDelay, guard: "DeleteDelayOver"},
 		"its operation":                {edit: recorded, want: AwaitSidecar, guard: RecordCleared},
 		"attached":                     {edit: attached, want: AwaitCluster, guard: "VolumeDetached", says: "node-1"},
@@ -151,7 +153,7 @@ func TestJudge(t *testing.T) {
 
 		"a claim came in time":         {edit: all(rebinds, createdAgain(time.Second)), want: AwaitUser, guard: "NoClaimToRebind", says: "default/m"},
 		"it came too late":             {edit: all(rebinds, createdAgain(0))},
-		"it has an operation":          {edit: all(rebinds, createdAgain(time.Second), func(f *Facts) { f.Circumstances.HasOperation = true })},
+		"it has an operation":          {edit: all(rebinds, createdAgain(time.Second), func(f *PVFacts) { f.Circumstances.HasOperation = true })},
 		"it comes before a hand-over":  {edit: all(rebinds, createdAgain(time.Second), with(inDirectory("z"))), want: AwaitUser, guard: "NoClaimToRebind"},
 		"a claim may get a twin":       {edit: with(inDirectory("a", rebinds, createdAgain(time.Second))), want: HandOver, guard: "DirectoryUnshared"},
 		"or a twin of the same handle": {edit: with(inDirectory("a", elsewhere, oneHandle, rebinds, createdAgain(time.Second))), want: AwaitUser, guard: VolumeUnshared},
@@ -216,7 +218,7 @@ func TestJudge(t *testing.T) {
 			edit: with(inDirectory("z", beingCreated)), want: AwaitSidecar, guard: "DirectoryUnshared", says: "default/z", mayBeDeleting: true,
 		},
 	} {
-		f := Facts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: inDirectory("m").Volume}
+		f := PVFacts{Settings: provisioning.Settings{Driver: driverName}, Now: now, Volume: inDirectory("m").Volume}
 		tc.edit(&f)
 		got := Judge(f)
 		if got.Action != tc.want || got.Guard.Type != tc.guard || got.MayBeDeleting != tc.mayBeDeleting || got.Warns != tc.warns {
@@ -239,7 +241,7 @@ func TestJudge(t *testing.T) {
 func TestIndex(t *testing.T) {
 	t.Parallel()
 	index := Index{}
-	for _, o := range []Facts{inDirectory("m"), inDirectory("path"), inDirectory("twin", elsewhere, oneHandle), inDirectory("x", elsewhere)} {
+	for _, o := range []PVFacts{inDirectory("m"), inDirectory("path"), inDirectory("twin", elsewhere, oneHandle), inDirectory("x", elsewhere)} {
 		index.Add(o.Volume)
 	}
 	var got []string
@@ -255,7 +257,7 @@ func TestEndOfOrphan(t *testing.T) {
 	t.Parallel()
 	const goesOn, reported, silent = "goes on", "reported", "silent"
 	sharing := func(edits ...edit) func(*Orphan) {
-		return func(o *Orphan) { o.Others = []provisioning.Volume{inDirectory("a", edits...).Volume} }
+		return func(o *Orphan) { o.Others = []provisioning.BackingVolume{inDirectory("a", edits...).Volume} }
 	}
 	for name, tc := range map[string]struct {
 		edit func(*Orphan)

@@ -13,7 +13,7 @@ import (
 // volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs),
 // called its twins. If all twins are ready for deletion too, each gets its own DeleteVolume call.
 // Twins that also share a directory are left to directoryUnshared.
-func volumeUnshared(f *Facts) Verdict {
+func volumeUnshared(f *PVFacts) Verdict {
 	twin := f.longestStaying(sameHandle, func(t *Twin) bool { return !t.isDeletable() })
 	if twin == nil {
 		return Verdict{}
@@ -34,7 +34,7 @@ func volumeUnshared(f *Facts) Verdict {
 
 // inheritsHandle reports whether the twin is in use, and will later get the same DeleteVolume call
 // that the judged volume would get now.
-func (f *Facts) inheritsHandle(twin *Twin) bool {
+func (f *PVFacts) inheritsHandle(twin *Twin) bool {
 	if twin.beingCreated() || twin.leaving || f.overlapWith(twin) != sameHandle {
 		return false
 	}
@@ -44,7 +44,7 @@ func (f *Facts) inheritsHandle(twin *Twin) bool {
 		return false
 	}
 	call := deleteCallOf(f.Volume)
-	return !call.secretUnknown && call == deleteCallOf(twin.Volume)
+	return !call.secretUnknown && call == deleteCallOf(twin.BackingVolume)
 }
 
 // deleteCall is what determines a DeleteVolume call, apart from the handle. The Secret matters,
@@ -56,7 +56,7 @@ type deleteCall struct {
 	secretUnknown bool
 }
 
-func deleteCallOf(v provisioning.Volume) deleteCall {
+func deleteCallOf(v provisioning.BackingVolume) deleteCall {
 	var deletedClaim *corev1.PersistentVolumeClaim // The claim is gone by the time of the call.
 	secret, _, err := volume.DeletionSecret(v.PV, v.Class, deletedClaim)
 	return deleteCall{

@@ -44,7 +44,7 @@ type peerGroup struct {
 	call      deleteCall
 }
 
-func peerGroupOf(v provisioning.Volume) peerGroup {
+func peerGroupOf(v provisioning.BackingVolume) peerGroup {
 	if v.Directory.Known {
 		return peerGroup{data: indexKey{path: v.Directory.Path}, directory: v.Directory}
 	}
@@ -95,7 +95,7 @@ func (h *Holders) remember(group peerGroup, chosen holder, version int) {
 }
 
 // Reconsider must be called when v gets the reclaim policy Retain. It drops the holders that v outlasts.
-func (h *Holders) Reconsider(v provisioning.Volume) {
+func (h *Holders) Reconsider(v provisioning.BackingVolume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.drop(v, func(found holder) bool { return !found.retained })
@@ -103,14 +103,14 @@ func (h *Holders) Reconsider(v provisioning.Volume) {
 }
 
 // Forget frees the memory for a PersistentVolume that is gone.
-func (h *Holders) Forget(v provisioning.Volume) {
+func (h *Holders) Forget(v provisioning.BackingVolume) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.drop(v, func(found holder) bool { return found.pvName == v.Name })
 }
 
 // drop forgets the matching holders of the directory and the handle of v. The caller must hold mu.
-func (h *Holders) drop(v provisioning.Volume, matches func(holder) bool) {
+func (h *Holders) drop(v provisioning.BackingVolume, matches func(holder) bool) {
 	for _, data := range keysOf(v) {
 		maps.DeleteFunc(h.byData[data], func(_ peerGroup, found holder) bool { return matches(found) })
 		if len(h.byData[data]) == 0 {

@@ -11,9 +11,9 @@ import (
 type Orphan struct {
 	Operation provisioning.Operation
 	// Volume is the volume that the request asks for. It has a handle if a call has returned one.
-	Volume provisioning.Volume
+	Volume provisioning.BackingVolume
 	// Others are the volumes of PersistentVolumes that may have the same handle or directory.
-	Others []provisioning.Volume
+	Others []provisioning.BackingVolume
 }
 
 // End returns the state machine's input that ends the operation, or nil if the request may be repeated.

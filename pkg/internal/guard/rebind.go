@@ -12,9 +12,9 @@ const ReasonRebind = "ClaimMayRebind"
 
 // noClaimToRebind keeps a volume for a PVC that was recreated before the delete delay ended, however
 // late the sidecar processes that PVC.
-func noClaimToRebind(f *Facts) Verdict {
-	claimFacts := rebind.Facts{Settings: f.Settings, Claim: f.Claim, Class: f.Volume.Class, Circumstances: f.Circumstances}
-	if !rebind.MayGet(claimFacts, rebind.Volume{PV: f.Volume.PV, Delay: f.Delay}) {
+func noClaimToRebind(f *PVFacts) Verdict {
+	claimFacts := rebind.BindingFacts{Settings: f.Settings, Claim: f.Claim, Class: f.Volume.Class, Circumstances: f.Circumstances}
+	if !rebind.MayGet(claimFacts, rebind.PVWithDelay{PV: f.Volume.PV, Delay: f.Delay}) {
 		return Verdict{}
 	}
 	return Verdict{Cause: fmt.Errorf(
@@ -24,6 +24,6 @@ func noClaimToRebind(f *Facts) Verdict {
 
 // NeedsMark reports whether the PV must get the annotation deletion-begun before DeleteVolume, so that no
 // PVC gets it back. A delete delay is reason enough, because the class may enable rebinding later.
-func (f *Facts) NeedsMark() bool {
+func (f *PVFacts) NeedsMark() bool {
 	return (rebind.Enabled(f.Volume.Class) || f.HadDelay()) && !rebind.DeletionBegun(f.Volume.PV)
 }

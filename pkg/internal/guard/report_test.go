@@ -16,8 +16,8 @@ func TestKeptVolumeOfAnOrphanIsReportedUnlessABoundPVHasIt(t *testing.T) {
 	for phase, want := range map[corev1.PersistentVolumePhase]bool{corev1.VolumeBound: false, corev1.VolumeAvailable: true, corev1.VolumeReleased: true} {
 		orphan := Orphan{
 			Operation: provisioning.Operation{Plan: &provisioning.Plan{Request: request}},
-			Volume:    provisioning.Volume{Handle: "data"},
-			Others:    []provisioning.Volume{{Handle: "data", PV: fixture.PV("other").Phase(phase).Obj()}},
+			Volume:    provisioning.BackingVolume{Handle: "data"},
+			Others:    []provisioning.BackingVolume{{Handle: "data", PV: fixture.PV("other").Phase(phase).Obj()}},
 		}
 		if _, isReported := orphan.End().(provisioning.Abandoned); isReported != want {
 			t.Errorf("beside a PV that is %s, the operation ends with %#v", phase, orphan.End())

@@ -31,7 +31,7 @@ var twinEndings = map[twinReason]string{
 }
 
 // twinCause puts the reason into words for users.
-func (f *Facts) twinCause(twin *Twin, reason twinReason) error {
+func (f *PVFacts) twinCause(twin *Twin, reason twinReason) error {
 	if reason == twinIsBeingCreated {
 		return fmt.Errorf("the deletion waits while the volume of PVC %s is being created in the same directory, %q",
 			twin.Claim, f.Volume.Directory)
@@ -43,7 +43,7 @@ func (f *Facts) twinCause(twin *Twin, reason twinReason) error {
 }
 
 // sharedData says what the judged volume and the twin have in common.
-func (f *Facts) sharedData(twin *Twin) string {
+func (f *PVFacts) sharedData(twin *Twin) string {
 	kind := f.overlapWith(twin)
 	if kind == sameDirectory {
 		return fmt.Sprintf("directory %q is also used by PersistentVolume %s", f.Volume.Directory, twin.Name)

@@ -14,7 +14,7 @@ import (
 // Twin is another volume with the same handle or directory as the one being judged, so DeleteVolume for
 // one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
 type Twin struct {
-	provisioning.Volume
+	provisioning.BackingVolume
 	// ownVerdict comes from the guards (the conditions for DeleteVolume) that concern only the twin
 	// itself. It doesn't depend on which provisioner the twin belongs to.
 	ownVerdict Verdict
@@ -25,12 +25,12 @@ type Twin struct {
 }
 
 // NewTwin judges a volume that has a PersistentVolume as the twin of another.
-func NewTwin(f Facts) *Twin {
+func NewTwin(f PVFacts) *Twin {
 	return &Twin{
-		Volume:     f.Volume,
-		ownVerdict: firstVerdict(&f, appliesToTwins),
-		leaving:    f.Leaving,
-		vanishing:  HasGivenUp(f.Volume.PV) && f.Attachment == nil,
+		BackingVolume: f.Volume,
+		ownVerdict:    firstVerdict(&f, appliesToTwins),
+		leaving:       f.Leaving,
+		vanishing:     HasGivenUp(f.Volume.PV) && f.Attachment == nil,
 	}
 }
 
@@ -62,7 +62,7 @@ const (
 	sameDirectory
 )
 
-func (f *Facts) overlapWith(twin *Twin) overlap {
+func (f *PVFacts) overlapWith(twin *Twin) overlap {
 	switch {
 	case f.Volume.Directory.Erases(twin.Directory): // This comes first, so that a directory is deleted only once.
 		return sameDirectory
@@ -73,7 +73,7 @@ func (f *Facts) overlapWith(twin *Twin) overlap {
 }
 
 // longestStaying returns the matching twin of that kind that stays longest, or nil if none matches.
-func (f *Facts) longestStaying(kind overlap, matches func(*Twin) bool) (found *Twin) {
+func (f *PVFacts) longestStaying(kind overlap, matches func(*Twin) bool) (found *Twin) {
 	for _, twin := range f.Twins {
 		if f.overlapWith(twin) != kind || !matches(twin) {
 			continue
@@ -87,21 +87,21 @@ func (f *Facts) longestStaying(kind overlap, matches func(*Twin) bool) (found *T
 
 // compareStay orders twins by how long they will have the data, and is positive if a stays longer. The
 // first criterion that differs decides, and true ranks above false. Each process finds the same order.
-func (f *Facts) compareStay(a, b *Twin) int {
+func (f *PVFacts) compareStay(a, b *Twin) int {
 	return cmp.Or(
 		cmp.Compare(f.overlapWith(a), f.overlapWith(b)),
 		compareBool(a.retains(), b.retains()),
 		compareBool(f.inheritsHandle(a), f.inheritsHandle(b)),
 		compareBool(f.willDelete(a), f.willDelete(b)),
 		compareBool(!a.isDeletable(), !b.isDeletable()),
-		compareDeletionOrder(a.Volume, b.Volume),
+		compareDeletionOrder(a.BackingVolume, b.BackingVolume),
 	)
 }
 
 // compareDeletionOrder orders volumes that are deletable at the same time. The greatest goes last,
 // and deletes the directory. That must be the volume whose onDelete setting keeps the most. A volume
 // that keeps less would erase files that were to be archived or retained.
-func compareDeletionOrder(a, b provisioning.Volume) int {
+func compareDeletionOrder(a, b provisioning.BackingVolume) int {
 	return cmp.Or(cmp.Compare(a.Directory.Keeps(), b.Directory.Keeps()), cmp.Compare(a.Name, b.Name))
 }
 
@@ -116,7 +116,7 @@ func compareBool(a, b bool) int {
 }
 
 // isRetainedByTwin reports whether a later guard will return Keep because a twin has Retain.
-func (f *Facts) isRetainedByTwin() bool {
+func (f *PVFacts) isRetainedByTwin() bool {
 	if len(f.Twins) == 0 {
 		return false
 	}
@@ -128,7 +128,7 @@ func (f *Facts) isRetainedByTwin() bool {
 }
 
 // awaitTwin returns the verdict for a volume that waits until a twin is gone or deletable.
-func (f *Facts) awaitTwin(twin *Twin) Verdict {
+func (f *PVFacts) awaitTwin(twin *Twin) Verdict {
 	verdict := f.twinVerdict(AwaitUser, twin, twinStays)
 	switch {
 	case twin.beingCreated():
@@ -151,13 +151,13 @@ func (f *Facts) awaitTwin(twin *Twin) Verdict {
 }
 
 // twinVerdict returns a verdict whose cause is the twin.
-func (f *Facts) twinVerdict(action Action, twin *Twin, reason twinReason) Verdict {
+func (f *PVFacts) twinVerdict(action Action, twin *Twin, reason twinReason) Verdict {
 	return Verdict{Action: action, Twin: twin, Cause: f.twinCause(twin, reason)}
 }
 
 // directoryUnshared lets only the last volume of a directory delete it. At a second DeleteVolume,
 // drivers fail, or remove the archive that the first call has made.
-func directoryUnshared(f *Facts) Verdict {
+func directoryUnshared(f *PVFacts) Verdict {
 	findTwin := func(matches func(*Twin) bool) *Twin {
 		return f.longestStaying(sameDirectory, func(twin *Twin) bool { return !twin.vanishing && matches(twin) })
 	}
@@ -194,7 +194,7 @@ func directoryUnshared(f *Facts) Verdict {
 }
 
 // willDelete reports whether this sidecar deletes the directory if the twin is the last to have it.
-func (f *Facts) willDelete(twin *Twin) bool {
+func (f *PVFacts) willDelete(twin *Twin) bool {
 	if twin.beingCreated() || !twin.Directory.Known || !f.Settings.OursPV(twin.PV) {
 		return false
 	}
@@ -203,13 +203,13 @@ func (f *Facts) willDelete(twin *Twin) bool {
 }
 
 // mayTakeOver reports whether the judged volume may leave its directory to the twin.
-func (f *Facts) mayTakeOver(twin *Twin) bool {
+func (f *PVFacts) mayTakeOver(twin *Twin) bool {
 	keepsLess := twin.Directory.Keeps() < f.Volume.Directory.Keeps()
 	if !f.willDelete(twin) || twin.leaving || keepsLess {
 		return false
 	}
 	// If both volumes are deletable, only the one that goes last may take the directory over.
-	return !twin.isDeletable() || compareDeletionOrder(twin.Volume, f.Volume) > 0
+	return !twin.isDeletable() || compareDeletionOrder(twin.BackingVolume, f.Volume) > 0
 }
 
 // isWantedStaticNFS reports whether the twin is a hand-written NFS PV whose files somebody may want.
@@ -221,7 +221,7 @@ func (t *Twin) isWantedStaticNFS() bool {
 // noDoubtfulTwin judges the twins whose data DeleteVolume may or may not erase. All of them block a
 // volume that has had a delete delay. Without a delay, external-provisioner would delete the volume
 // just as soon, so only a hand-written NFS PV does, which somebody has pointed at this very volume.
-func noDoubtfulTwin(f *Facts) Verdict {
+func noDoubtfulTwin(f *PVFacts) Verdict {
 	twin := f.longestStaying(doubtful, func(twin *Twin) bool { return !twin.isDeletable() && !twin.vanishing })
 	if twin != nil && !f.HadDelay() {
 		twin = f.longestStaying(doubtful, (*Twin).isWantedStaticNFS)
@@ -241,8 +241,8 @@ func noDoubtfulTwin(f *Facts) Verdict {
 }
 
 // IsLast reports whether none of the others would take over the directory of v, or retain it.
-func IsLast(v provisioning.Volume, others []provisioning.Volume) bool {
-	return !slices.ContainsFunc(others, func(other provisioning.Volume) bool {
+func IsLast(v provisioning.BackingVolume, others []provisioning.BackingVolume) bool {
+	return !slices.ContainsFunc(others, func(other provisioning.BackingVolume) bool {
 		return other.Name != v.Name && v.Directory.Erases(other.Directory) && looksAfterDirectory(other)
 	})
 }

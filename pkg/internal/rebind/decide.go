@@ -14,9 +14,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// Facts has the objects that determine whether a recreated claim gets the volume of an earlier
+// BindingFacts has the objects that determine whether a recreated claim gets the volume of an earlier
 // claim with the same name. They are read-only.
-type Facts struct {
+type BindingFacts struct {
 	Settings provisioning.Settings
 	// Claim must have been read after Volumes. In the other order, a volume could belong to a later
 	// claim with the same name.
@@ -24,7 +24,7 @@ type Facts struct {
 	// Class is the StorageClass that the claim names, or nil if that does not exist.
 	Class *storagev1.StorageClass
 	// Volumes are the volumes to consider. Those that are unrelated to the claim are ignored.
-	Volumes []Volume
+	Volumes []PVWithDelay
 	Circumstances
 }
 
@@ -37,29 +37,29 @@ type Circumstances struct {
 	NamespaceCreated time.Time
 }
 
-// Volume is a PersistentVolume with its delete delay, the time for which it is kept after its release.
-type Volume struct {
+// PVWithDelay is a PersistentVolume with its delete delay, the time for which it is kept after its release.
+type PVWithDelay struct {
 	PV *corev1.PersistentVolume
 	// Delay is the running delay. If the volume is not released yet, it is the delay that will apply.
 	Delay provisioning.DeletionDelay
 }
 
-// VolumeOf returns the Volume of pv. class may be nil. If pv does not record when it was released,
+// VolumeOf returns the PVWithDelay of pv. class may be nil. If pv does not record when it was released,
 // its delay counts from now.
 func VolumeOf(
 	settings provisioning.Settings, pv *corev1.PersistentVolume, class *storagev1.StorageClass, now time.Time,
-) Volume {
+) PVWithDelay {
 	// Only a volume that is to be deleted has a delay, so compute it as if pv were such a volume.
-	return Volume{PV: pv, Delay: settings.DeletionDelay(delay.AsReleased(pv), class, now)}
+	return PVWithDelay{PV: pv, Delay: settings.DeletionDelay(delay.AsReleased(pv), class, now)}
 }
 
-func (v Volume) isRetained() bool {
+func (v PVWithDelay) isRetained() bool {
 	return v.PV.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
 }
 
 // phaseChangedAt returns when the volume last changed its phase. If Kubernetes has not recorded
 // that, it returns when the volume was created.
-func (v Volume) phaseChangedAt() time.Time {
+func (v PVWithDelay) phaseChangedAt() time.Time {
 	return cmp.Or(v.PV.Status.LastPhaseTransitionTime, &v.PV.CreationTimestamp).Time
 }
 
@@ -95,7 +95,7 @@ type Decision struct {
 	// PassedOver are the earlier volumes that the claim does not get, sorted by name.
 	PassedOver []PassedOver
 	// NeedsNamespace means that the decision is provisional. The caller must set
-	// Facts.NamespaceCreated and decide again.
+	// BindingFacts.NamespaceCreated and decide again.
 	NeedsNamespace bool
 }
 
@@ -105,7 +105,7 @@ func Applies(settings provisioning.Settings, class *storagev1.StorageClass) bool
 }
 
 // Decide returns whether the claim gets an earlier volume, gets a new one, or has to wait.
-func Decide(facts Facts) Decision {
+func Decide(facts BindingFacts) Decision {
 	// Once CreateVolume may have been called, provisioning must finish, or that volume would leak.
 	if !IsWaiting(facts.Claim) || !Applies(facts.Settings, facts.Class) || facts.HasOperation {
 		return Decision{}
@@ -126,8 +126,8 @@ func Decide(facts Facts) Decision {
 
 // decideForVolumeName decides about a claim that sets spec.volumeName. The name settles which
 // volume the claim wants, but the claim must still pass the usual checks to get that volume.
-func (f Facts) decideForVolumeName(volumes []Volume) Decision {
-	i := slices.IndexFunc(volumes, func(v Volume) bool { return v.PV.Name == f.Claim.Spec.VolumeName })
+func (f BindingFacts) decideForVolumeName(volumes []PVWithDelay) Decision {
+	i := slices.IndexFunc(volumes, func(v PVWithDelay) bool { return v.PV.Name == f.Claim.Spec.VolumeName })
 	if i < 0 {
 		return Decision{}
 	}
@@ -159,7 +159,7 @@ func (f Facts) decideForVolumeName(volumes []Volume) Decision {
 // wasUndeletedFromClaim reports whether the undelete command has taken the volume from this claim,
 // and reserved it for the next claim with the same name. In a namespace that is being deleted, this
 // claim then becomes Lost before it is terminating. Binding it again would end the reservation.
-func (f Facts) wasUndeletedFromClaim(v Volume) bool {
+func (f BindingFacts) wasUndeletedFromClaim(v PVWithDelay) bool {
 	claimCameFirst := v.PV.Status.Phase == corev1.VolumeBound ||
 		f.Claim.CreationTimestamp.Time.Before(v.phaseChangedAt())
 	return v.IsReserved() && v.isRetained() && claimCameFirst
@@ -167,14 +167,14 @@ func (f Facts) wasUndeletedFromClaim(v Volume) bool {
 
 // decideAmong divides the volumes into candidates, which the claim may get, and volumes that are
 // passed over. It then chooses among the candidates.
-func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
-	var candidates []Volume
+func (f BindingFacts) decideAmong(volumes []PVWithDelay) (decision Decision) {
+	var candidates []PVWithDelay
 	for _, v := range volumes {
 		reason := f.reasonAgainst(v)
 		if reason == candidate {
 			candidates = append(candidates, v)
 		} else {
-			decision.PassedOver = append(decision.PassedOver, PassedOver{Volume: v, Reason: reason})
+			decision.PassedOver = append(decision.PassedOver, PassedOver{PVWithDelay: v, Reason: reason})
 		}
 
 		// The age of the namespace matters if the claim may get the volume, or if its opt-out would
@@ -191,7 +191,7 @@ func (f Facts) decideAmong(volumes []Volume) (decision Decision) {
 
 // MayGet reports whether Decide may give the volume to the claim, either now or after a wait. The
 // deleter must keep such a volume. facts.Volumes is not used, and facts.Claim may be nil.
-func MayGet(facts Facts, v Volume) bool {
+func MayGet(facts BindingFacts, v PVWithDelay) bool {
 	// A Helm chart can delete and recreate the class together with the claim. So if the claim names
 	// a class that is missing, that class may be about to return and ask for rebinding.
 	classAllows := facts.Class == nil && facts.Claim != nil && volume.ClassName(facts.Claim) != "" ||
@@ -200,18 +200,20 @@ func MayGet(facts Facts, v Volume) bool {
 		facts.isNamesake(v.PV) && facts.reasonAgainst(v) == candidate
 }
 
-func (f Facts) lacksNamespace() bool { return ChecksNamespace(f.Class) && f.NamespaceCreated.IsZero() }
+func (f BindingFacts) lacksNamespace() bool {
+	return ChecksNamespace(f.Class) && f.NamespaceCreated.IsZero()
+}
 
 // namesakes returns the volumes of claims with this claim's name (see isNamesake), sorted by name.
-func (f Facts) namesakes() []Volume {
-	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v Volume) bool { return !f.isNamesake(v.PV) })
-	slices.SortFunc(volumes, func(a, b Volume) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
+func (f BindingFacts) namesakes() []PVWithDelay {
+	volumes := slices.DeleteFunc(slices.Clone(f.Volumes), func(v PVWithDelay) bool { return !f.isNamesake(v.PV) })
+	slices.SortFunc(volumes, func(a, b PVWithDelay) int { return cmp.Compare(a.PV.Name, b.PV.Name) })
 	return volumes
 }
 
 // isNamesake reports whether pv has the claim's driver and class, and the claim's namespace and
 // name in its claimRef.
-func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
+func (f BindingFacts) isNamesake(pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	return ref != nil && ref.Namespace == f.Claim.Namespace && ref.Name == f.Claim.Name &&
 		f.Settings.OursPV(pv) && storagehelpers.GetPersistentVolumeClass(pv) == volume.ClassName(f.Claim)
@@ -220,14 +222,14 @@ func (f Facts) isNamesake(pv *corev1.PersistentVolume) bool {
 // isReservedForClaim reports whether kube-controller-manager tries to bind v to the claim, whatever
 // this package decides. That happens if claimRef has the claim's UID. It also happens if an
 // administrator has removed the UID, and the volume fits the claim.
-func (f Facts) isReservedForClaim(v Volume) bool {
+func (f BindingFacts) isReservedForClaim(v PVWithDelay) bool {
 	uid := v.PV.Spec.ClaimRef.UID
 	return v.PV.DeletionTimestamp == nil &&
 		(uid == f.Claim.UID || uid == "" && Misfit(f.Claim, v.PV) == "")
 }
 
 // awaitBinding decides about a claim for which v is already reserved.
-func (f Facts) awaitBinding(v Volume) Decision {
+func (f BindingFacts) awaitBinding(v PVWithDelay) Decision {
 	// Kubernetes won't bind a volume that does not fit. The claim waits, unless the user gives the
 	// volume up by opting the claim or the volume out of rebinding.
 	if difference := Misfit(f.Claim, v.PV); difference != "" {
@@ -245,14 +247,14 @@ func Reserved(pv *corev1.PersistentVolume) Decision {
 }
 
 // choose decides about a claim that has at least one candidate, an earlier volume that it may get.
-func (f Facts) choose(candidates []Volume) (Action, *corev1.PersistentVolume, error) {
+func (f BindingFacts) choose(candidates []PVWithDelay) (Action, *corev1.PersistentVolume, error) {
 	// An unknown value may be a misspelled "false". The claim must not get data that its user rejects.
 	if err := checkValue("the PVC", f.Claim.Annotations); err != nil {
 		return AwaitUser, nil, err
 	}
 
 	// Put the latest release first, because a message names only the first few volumes.
-	slices.SortStableFunc(candidates, func(a, b Volume) int { return compareRelease(b, a) })
+	slices.SortStableFunc(candidates, func(a, b PVWithDelay) int { return compareRelease(b, a) })
 
 	// A candidate that is older than the namespace was probably restored manually, and has the
 	// latest data. Only an administrator knows whose data that is.

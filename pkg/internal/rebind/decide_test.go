@@ -18,12 +18,12 @@ import (
 var released = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // recreated returns a claim that came a minute after the release of a volume with a delay of an hour.
-func recreated() (Facts, *corev1.PersistentVolume) {
+func recreated() (BindingFacts, *corev1.PersistentVolume) {
 	pv := fixture.PV("old").ProvisionedBy("d").Class("c").Annotation(wellknown.AnnDeleteDelay, "1h").
 		BoundTo(fixture.Claim("data").UID("earlier").Obj()).Phase(corev1.VolumeReleased).Obj()
 	pv.ResourceVersion, pv.CreationTimestamp.Time = "7", released.Add(-time.Hour)
 	pv.Status.LastPhaseTransitionTime = &metav1.Time{Time: released}
-	f := Facts{
+	f := BindingFacts{
 		Settings: provisioning.Settings{Driver: "d"}, Claim: fixture.Claim("data").UID("new").Class("c").For("d").Obj(),
 		Class: fixture.Class("c").Provisioner("d").Annotation(wellknown.AnnRebind, SameNamespace).Obj(),
 	}
@@ -34,50 +34,52 @@ func recreated() (Facts, *corev1.PersistentVolume) {
 func TestDecide(t *testing.T) {
 	t.Parallel()
 	type pv = corev1.PersistentVolume
-	late := func(f *Facts) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }
+	late := func(f *BindingFacts) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }
 	for name, tc := range map[string]struct {
-		change func(*Facts, *pv)
+		change func(*BindingFacts, *pv)
 		want   Action
 		reason Reason
 		holds  bool
 	}{
-		"in time":       {func(*Facts, *pv) {}, Bind, 0, true},
-		"late":          {func(f *Facts, _ *pv) { late(f) }, Provision, TooLate, false},
-		"late, Retain":  {func(f *Facts, v *pv) { late(f); v.Spec.PersistentVolumeReclaimPolicy = "Retain" }, Bind, 0, true},
-		"late, Bound":   {func(f *Facts, v *pv) { late(f); v.Status.Phase = corev1.VolumeBound }, AwaitRelease, 0, true},
-		"invalid delay": {func(f *Facts, v *pv) { late(f); v.Annotations[wellknown.AnnDeleteDelay] = "x" }, Bind, 0, true},
-		"no delay":      {func(_ *Facts, v *pv) { delete(v.Annotations, wellknown.AnnDeleteDelay) }, Provision, Unprotected, false},
-		"has the UID":   {func(f *Facts, v *pv) { late(f); v.Spec.ClaimRef.UID = "new" }, AwaitBinding, 0, false},
-		"reserved":      {func(_ *Facts, v *pv) { v.Spec.ClaimRef.UID = "" }, AwaitBinding, 0, true},
-		"marked":        {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, Provision, BeingDeleted, false},
-		"stale mark":    {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "first" }, Bind, 0, true},
-		"terminating":   {func(_ *Facts, v *pv) { v.DeletionTimestamp = &metav1.Time{} }, Provision, BeingDeleted, false},
-		"new namespace": {func(f *Facts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, Provision, OlderThanNamespace, false},
-		"always":        {func(f *Facts, _ *pv) { f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released, Always }, Bind, 0, true},
-		"class false":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = Never }, Provision, 0, false},
-		"class FALSE":   {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "FALSE" }, Provision, 0, false},
-		"class True": {func(f *Facts, _ *pv) {
+		"in time":       {func(*BindingFacts, *pv) {}, Bind, 0, true},
+		"late":          {func(f *BindingFacts, _ *pv) { late(f) }, Provision, TooLate, false},
+		"late, Retain":  {func(f *BindingFacts, v *pv) { late(f); v.Spec.PersistentVolumeReclaimPolicy = "Retain" }, Bind, 0, true},
+		"late, Bound":   {func(f *BindingFacts, v *pv) { late(f); v.Status.Phase = corev1.VolumeBound }, AwaitRelease, 0, true},
+		"invalid delay": {func(f *BindingFacts, v *pv) { late(f); v.Annotations[wellknown.AnnDeleteDelay] = "x" }, Bind, 0, true},
+		"no delay":      {func(_ *BindingFacts, v *pv) { delete(v.Annotations, wellknown.AnnDeleteDelay) }, Provision, Unprotected, false},
+		"has the UID":   {func(f *BindingFacts, v *pv) { late(f); v.Spec.ClaimRef.UID = "new" }, AwaitBinding, 0, false},
+		"reserved":      {func(_ *BindingFacts, v *pv) { v.Spec.ClaimRef.UID = "" }, AwaitBinding, 0, true},
+		"marked":        {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, Provision, BeingDeleted, false},
+		"stale mark":    {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "first" }, Bind, 0, true},
+		"terminating":   {func(_ *BindingFacts, v *pv) { v.DeletionTimestamp = &metav1.Time{} }, Provision, BeingDeleted, false},
+		"new namespace": {func(f *BindingFacts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, Provision, OlderThanNamespace, false},
+		"always": {func(f *BindingFacts, _ *pv) {
+			f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released, Always
+		}, Bind, 0, true},
+		"class false": {func(f *BindingFacts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = Never }, Provision, 0, false},
+		"class FALSE": {func(f *BindingFacts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "FALSE" }, Provision, 0, false},
+		"class True": {func(f *BindingFacts, _ *pv) {
 			f.NamespaceCreated, f.Class.Annotations[wellknown.AnnRebind] = released.Add(time.Second), "True"
 		}, Provision, OlderThanNamespace, false},
-		"used since":    {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, AwaitUser, 0, true},
-		"no handover":   {func(f *Facts, _ *pv) { f.Claim.Annotations = nil }, AwaitHandover, 0, true},
-		"temporary":     {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnTemporary] = "earlier" }, Provision, Unprotected, false},
-		"class typo":    {func(f *Facts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "yes" }, AwaitUser, 0, true},
-		"class missing": {func(f *Facts, _ *pv) { f.Class = nil }, Provision, 0, true},
-		"claim false":   {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, Provision, ClaimOptsOut, false},
-		"claim typo":    {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = "no" }, AwaitUser, 0, true},
-		"volume false":  {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, Provision, VolumeOptsOut, false},
-		"selector":      {func(f *Facts, _ *pv) { f.Claim.Spec.Selector = &metav1.LabelSelector{} }, Provision, HasOwnVolume, false},
-		"operation":     {func(f *Facts, _ *pv) { f.HasOperation = true }, Provision, 0, false},
-		"other driver":  {func(_ *Facts, v *pv) { v.Spec.CSI.Driver = "other" }, Provision, 0, false},
-		"other name":    {func(_ *Facts, v *pv) { v.Spec.ClaimRef.Namespace = "other" }, Provision, 0, false},
-		"attributes":    {func(f *Facts, _ *pv) { f.Claim.Spec.VolumeAttributesClassName = new("fast") }, AwaitUser, 0, true},
+		"used since":    {func(f *BindingFacts, _ *pv) { f.NamespaceCreated = released }, AwaitUser, 0, true},
+		"no handover":   {func(f *BindingFacts, _ *pv) { f.Claim.Annotations = nil }, AwaitHandover, 0, true},
+		"temporary":     {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnTemporary] = "earlier" }, Provision, Unprotected, false},
+		"class typo":    {func(f *BindingFacts, _ *pv) { f.Class.Annotations[wellknown.AnnRebind] = "yes" }, AwaitUser, 0, true},
+		"class missing": {func(f *BindingFacts, _ *pv) { f.Class = nil }, Provision, 0, true},
+		"claim false":   {func(f *BindingFacts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, Provision, ClaimOptsOut, false},
+		"claim typo":    {func(f *BindingFacts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = "no" }, AwaitUser, 0, true},
+		"volume false":  {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, Provision, VolumeOptsOut, false},
+		"selector":      {func(f *BindingFacts, _ *pv) { f.Claim.Spec.Selector = &metav1.LabelSelector{} }, Provision, HasOwnVolume, false},
+		"operation":     {func(f *BindingFacts, _ *pv) { f.HasOperation = true }, Provision, 0, false},
+		"other driver":  {func(_ *BindingFacts, v *pv) { v.Spec.CSI.Driver = "other" }, Provision, 0, false},
+		"other name":    {func(_ *BindingFacts, v *pv) { v.Spec.ClaimRef.Namespace = "other" }, Provision, 0, false},
+		"attributes":    {func(f *BindingFacts, _ *pv) { f.Claim.Spec.VolumeAttributesClassName = new("fast") }, AwaitUser, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f, pv := recreated()
 			tc.change(&f, pv)
-			f.Volumes = []Volume{VolumeOf(f.Settings, pv, f.Class, released.Add(48*time.Hour))}
+			f.Volumes = []PVWithDelay{VolumeOf(f.Settings, pv, f.Class, released.Add(48*time.Hour))}
 			d := Decide(f)
 			var reason Reason
 			if len(d.PassedOver) > 0 {
@@ -105,7 +107,7 @@ func TestMarkKeepsItsFormat(t *testing.T) {
 	}
 }
 
-func decideAbout(f Facts, pvs ...*corev1.PersistentVolume) Decision {
+func decideAbout(f BindingFacts, pvs ...*corev1.PersistentVolume) Decision {
 	for _, pv := range pvs {
 		f.Volumes = append(f.Volumes, VolumeOf(f.Settings, pv, f.Class, released))
 	}
@@ -116,22 +118,22 @@ func TestNamingAVolumeGivesNoRightToIt(t *testing.T) {
 	t.Parallel()
 	type pv = corev1.PersistentVolume
 	for name, tc := range map[string]struct {
-		change func(*Facts, *pv)
+		change func(*BindingFacts, *pv)
 		want   Action
 	}{
-		"a candidate":     {func(*Facts, *pv) {}, Bind},
-		"reserved":        {func(_ *Facts, v *pv) { v.Spec.ClaimRef.UID = "" }, Provision},
-		"reserved, Lost":  {func(f *Facts, v *pv) { v.Spec.ClaimRef.UID, f.Claim.Status.Phase = "", corev1.ClaimLost }, Bind},
-		"other name":      {func(f *Facts, _ *pv) { f.Claim.Name = "other" }, Provision},
-		"other namespace": {func(f *Facts, _ *pv) { f.Claim.Namespace = "other" }, Provision},
-		"other class":     {func(_ *Facts, v *pv) { v.Spec.StorageClassName = "other" }, Provision},
-		"other tenant":    {func(f *Facts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, AwaitUser},
-		"used since":      {func(f *Facts, _ *pv) { f.NamespaceCreated = released }, AwaitUser},
-		"late":            {func(f *Facts, _ *pv) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }, AwaitUser},
-		"misfit":          {func(_ *Facts, v *pv) { v.Spec.Capacity = nil }, AwaitUser},
-		"marked":          {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, AwaitUser},
-		"claim false":     {func(f *Facts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
-		"volume false":    {func(_ *Facts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
+		"a candidate":     {func(*BindingFacts, *pv) {}, Bind},
+		"reserved":        {func(_ *BindingFacts, v *pv) { v.Spec.ClaimRef.UID = "" }, Provision},
+		"reserved, Lost":  {func(f *BindingFacts, v *pv) { v.Spec.ClaimRef.UID, f.Claim.Status.Phase = "", corev1.ClaimLost }, Bind},
+		"other name":      {func(f *BindingFacts, _ *pv) { f.Claim.Name = "other" }, Provision},
+		"other namespace": {func(f *BindingFacts, _ *pv) { f.Claim.Namespace = "other" }, Provision},
+		"other class":     {func(_ *BindingFacts, v *pv) { v.Spec.StorageClassName = "other" }, Provision},
+		"other tenant":    {func(f *BindingFacts, _ *pv) { f.NamespaceCreated = released.Add(time.Second) }, AwaitUser},
+		"used since":      {func(f *BindingFacts, _ *pv) { f.NamespaceCreated = released }, AwaitUser},
+		"late":            {func(f *BindingFacts, _ *pv) { f.Claim.CreationTimestamp.Time = released.Add(time.Hour) }, AwaitUser},
+		"misfit":          {func(_ *BindingFacts, v *pv) { v.Spec.Capacity = nil }, AwaitUser},
+		"marked":          {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnDeletionBegun] = "earlier" }, AwaitUser},
+		"claim false":     {func(f *BindingFacts, _ *pv) { f.Claim.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
+		"volume false":    {func(_ *BindingFacts, v *pv) { v.Annotations[wellknown.AnnRebind] = Never }, AwaitUser},
 	} {
 		f, pv := recreated()
 		f.Claim.Spec.VolumeName = pv.Name

@@ -45,10 +45,10 @@ func CommandsForTenant(claim *corev1.PersistentVolumeClaim) []hint.Line {
 }
 
 // expires reports whether the volume is deleted after its delete delay, unless something holds it.
-func (v Volume) expires() bool { return !v.isRetained() && !v.IsReserved() }
+func (v PVWithDelay) expires() bool { return !v.isRetained() && !v.IsReserved() }
 
 // deadline returns a phrase that says when the delete delay of an expiring volume ends.
-func (v Volume) deadline() string {
+func (v PVWithDelay) deadline() string {
 	switch {
 	case v.Delay.Err != nil:
 		return "when its value is corrected, or later"
@@ -59,10 +59,10 @@ func (v Volume) deadline() string {
 	return "at " + v.Delay.Until.UTC().Format(time.RFC3339)
 }
 
-func (v Volume) retainCommand() string { return hint.Command(remedy.Retain(v.PV.Name)) }
+func (v PVWithDelay) retainCommand() string { return hint.Command(remedy.Retain(v.PV.Name)) }
 
 // lifetime says how long the volume is kept.
-func (v Volume) lifetime() string {
+func (v PVWithDelay) lifetime() string {
 	if v.expires() {
 		return "Its delete delay ends " + v.deadline()
 	}
@@ -70,7 +70,7 @@ func (v Volume) lifetime() string {
 }
 
 // lifetimeWhileHeld is like lifetime, for a volume that a waiting claim keeps beyond its deadline.
-func (v Volume) lifetimeWhileHeld() string {
+func (v PVWithDelay) lifetimeWhileHeld() string {
 	if v.expires() {
 		return v.lifetime() +
 			". After that, deleting this PVC erases the data, unless an administrator first runs: " + v.retainCommand()
@@ -106,7 +106,7 @@ func errNotHandedOver(pv *corev1.PersistentVolume) error {
 		"The PVC then gets PersistentVolume %s, unless Kubernetes finds an Available volume first", pv.Name)
 }
 
-func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string) error {
+func errMisfit(claim *corev1.PersistentVolumeClaim, v PVWithDelay, difference string) error {
 	alternative := optOutAdvice(claim)
 	// Warn that a volume which is given up gets erased. A PVC that names its volume cannot give it
 	// up, so the warning in lifetimeWhileHeld is enough.
@@ -118,7 +118,7 @@ func errMisfit(claim *corev1.PersistentVolumeClaim, v Volume, difference string)
 		difference, v.PV.Name, v.lifetimeWhileHeld(), alternative)
 }
 
-func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
+func errRestored(claim *corev1.PersistentVolumeClaim, v PVWithDelay) error {
 	return fmt.Errorf(
 		"the PVC was restored by Velero, and a file restore would overwrite its earlier volume. That is PersistentVolume %s. %s. "+
 			"Only if no files are going to be restored into the PVC, end the wait with: %s",
@@ -127,8 +127,8 @@ func errRestored(claim *corev1.PersistentVolumeClaim, v Volume) error {
 
 // errNeedsAdministrator is for a volume v that is older than the claim's namespace, and so may
 // belong to another tenant. latest are the volumes that may have the latest data.
-func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest []Volume) error {
-	if others := slices.DeleteFunc(latest, func(other Volume) bool { return other.PV == v.PV }); len(others) > 0 {
+func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v PVWithDelay, latest []PVWithDelay) error {
+	if others := slices.DeleteFunc(latest, func(other PVWithDelay) bool { return other.PV == v.PV }); len(others) > 0 {
 		// With long names, the last command doesn't fit into an event, so the commands that recover
 		// data come first.
 		return fmt.Errorf("PersistentVolume %s may have the latest data, and so may one that predates the namespace. %s. "+
@@ -140,7 +140,7 @@ func errNeedsAdministrator(claim *corev1.PersistentVolumeClaim, v Volume, latest
 		"and is kept for now. %s. %s", v.PV.Name, bindAdvice(claim, v), FreshVolumeAdvice(claim))
 }
 
-func bindAdvice(claim *corev1.PersistentVolumeClaim, v Volume) string {
+func bindAdvice(claim *corev1.PersistentVolumeClaim, v PVWithDelay) string {
 	return "If the data is yours, an administrator can run: " + hint.Command(remedy.Bind(v.PV, claim))
 }
 
@@ -157,10 +157,10 @@ func errNamedVolumeRefused(claim *corev1.PersistentVolumeClaim, passedOver Passe
 		passedOver.Reason = BeingDeleted
 		return fmt.Errorf("%s. %s", passedOver, consequence)
 	}
-	return fmt.Errorf("%s. %s. %s", passedOver, consequence, bindAdvice(claim, passedOver.Volume))
+	return fmt.Errorf("%s. %s. %s", passedOver, consequence, bindAdvice(claim, passedOver.PVWithDelay))
 }
 
-func errSeveralCandidates(claim *corev1.PersistentVolumeClaim, candidates []Volume) error {
+func errSeveralCandidates(claim *corev1.PersistentVolumeClaim, candidates []PVWithDelay) error {
 	var listed []string
 	for _, v := range candidates[:min(len(candidates), maxListedVolumes)] {
 		listed = append(listed, fmt.Sprintf("%s (created %s)",

@@ -35,12 +35,12 @@ func messagesWithCommands(nameLength, pvNameLength int) map[string]string {
 		"a misfit":                    decideAbout(f, pv).Cause.Error(),
 		"several volumes":             decideAbout(f, pv, pv, pv, pv, pv).Cause.Error(),
 		"a newer namespace":           decideAbout(newer, pv).Cause.Error(),
-		withThreeCommands:             errNeedsAdministrator(f.Claim, v, []Volume{{PV: pv.DeepCopy()}}).Error(),
+		withThreeCommands:             errNeedsAdministrator(f.Claim, v, []PVWithDelay{{PV: pv.DeepCopy()}}).Error(),
 		"a restored PVC":              errRestored(f.Claim, v).Error(),
-		"a named volume":              errNamedVolumeRefused(f.Claim, PassedOver{Volume: v, Reason: OlderThanNamespace}).Error(),
-		"a named, unprotected volume": errNamedVolumeRefused(f.Claim, PassedOver{Volume: v, Reason: Unprotected}).Error(),
+		"a named volume":              errNamedVolumeRefused(f.Claim, PassedOver{PVWithDelay: v, Reason: OlderThanNamespace}).Error(),
+		"a named, unprotected volume": errNamedVolumeRefused(f.Claim, PassedOver{PVWithDelay: v, Reason: Unprotected}).Error(),
 		"a named volume that predates the namespace": errNeedsAdministrator(named, v, nil).Error(),
-		"a late PVC": PassedOver{Volume: v, Reason: TooLate}.Warning(),
+		"a late PVC": PassedOver{PVWithDelay: v, Reason: TooLate}.Warning(),
 	}
 }
 
@@ -91,7 +91,7 @@ func TestPVCThatNamesItsVolumeIsWarnedOfDeletingIt(t *testing.T) {
 	warning := regexp.MustCompile("cannot get another one. .*[Dd]eleting the PVC can erase the data")
 	f, pv := recreated()
 	f.Claim.Spec.VolumeName = pv.Name
-	passedOver := PassedOver{Volume: VolumeOf(f.Settings, pv, f.Class, released), Reason: TooLate}
+	passedOver := PassedOver{PVWithDelay: VolumeOf(f.Settings, pv, f.Class, released), Reason: TooLate}
 
 	for _, message := range []string{errNamedVolumeRefused(f.Claim, passedOver).Error(), FreshVolumeAdvice(f.Claim)} {
 		if !warning.MatchString(message) {

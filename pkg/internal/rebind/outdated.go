@@ -15,9 +15,9 @@ const newestToRead = 3
 // Outdated returns the names of the claim's earlier PersistentVolumes that are too old to be worth
 // reading from the API server. An hourly backup that recreates its claim leaves hundreds of volumes,
 // and the claim is warned only about the latest. Use it only if LeavesEarlierVolumesAlone is true.
-func Outdated(cached Facts) sets.Set[string] {
+func Outdated(cached BindingFacts) sets.Set[string] {
 	// Volumes that are not released yet, or that are reserved, are always read.
-	released := slices.DeleteFunc(cached.namesakes(), func(v Volume) bool {
+	released := slices.DeleteFunc(cached.namesakes(), func(v PVWithDelay) bool {
 		return awaitsRelease(v.PV) || v.IsReserved() || v.PV.Spec.ClaimRef.UID == cached.Claim.UID
 	})
 	slices.SortFunc(released, compareRelease)

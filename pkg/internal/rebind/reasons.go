@@ -15,7 +15,7 @@ import (
 // PassedOver is a volume that a recreated claim does not get, although it belonged to an earlier
 // claim with the same name.
 type PassedOver struct {
-	Volume
+	PVWithDelay
 	Reason Reason
 }
 
@@ -50,7 +50,7 @@ const (
 
 // reasonAgainst returns why the claim does not get v, the volume of an earlier claim with its name.
 // It returns candidate if the claim may get v.
-func (f Facts) reasonAgainst(v Volume) Reason {
+func (f BindingFacts) reasonAgainst(v PVWithDelay) Reason {
 	pv := v.PV
 	wantsEarlierVolume := !optsOut(f.Claim.Annotations) && !needsOwnVolume(f.Claim) && !isFilledElsewhere(f.Claim)
 	ofEarlierTenant := !f.passesNamespaceCheck(v) && !f.changedInThisNamespace(v)
@@ -90,27 +90,27 @@ func (f Facts) reasonAgainst(v Volume) Reason {
 
 // passesNamespaceCheck reports whether the volume is not older than the claim's namespace. An older
 // volume may belong to an earlier tenant. If the class doesn't ask for this check, all volumes pass.
-func (f Facts) passesNamespaceCheck(v Volume) bool {
+func (f BindingFacts) passesNamespaceCheck(v PVWithDelay) bool {
 	return !ChecksNamespace(f.Class) || !v.PV.CreationTimestamp.Time.Before(f.NamespaceCreated)
 }
 
 // changedInThisNamespace reports whether the volume was bound or released since the namespace was
 // created, as happens when the volume is restored manually. Timestamps have whole seconds, and a
 // tie counts as a change. At worst, the claim then waits needlessly, which loses no data.
-func (f Facts) changedInThisNamespace(v Volume) bool {
+func (f BindingFacts) changedInThisNamespace(v PVWithDelay) bool {
 	return !v.phaseChangedAt().Before(f.NamespaceCreated)
 }
 
 // claimPrecedesDeadline reports whether the claim was created before the end of the volume's delete
 // delay. It does not matter when the sidecar first sees the claim.
-func (f Facts) claimPrecedesDeadline(v Volume) bool {
+func (f BindingFacts) claimPrecedesDeadline(v PVWithDelay) bool {
 	delayHasBegun := v.PV.Status.Phase == corev1.VolumeReleased
 	return !delayHasBegun || v.Delay.Holds(f.Claim.CreationTimestamp.Time)
 }
 
 // compareRelease orders volumes by the time of their release. A volume that is not yet released is
 // last.
-func compareRelease(a, b Volume) int {
+func compareRelease(a, b PVWithDelay) int {
 	aAwaits := awaitsRelease(a.PV)
 	bAwaits := awaitsRelease(b.PV)
 	switch {
@@ -131,7 +131,7 @@ func compareRelease(a, b Volume) int {
 // that was released last. The second is the volume of the most recent claim, if that differs. The
 // two can differ when claims follow each other quickly, because kube-controller-manager can then
 // miss a deletion and release an older volume later.
-func mayBeLatest(volumes []Volume) []Volume {
+func mayBeLatest(volumes []PVWithDelay) []PVWithDelay {
 	if len(volumes) == 0 {
 		return nil
 	}
@@ -149,20 +149,20 @@ func mayBeLatest(volumes []Volume) []Volume {
 	}
 
 	if boundLast.PV == releasedLast.PV {
-		return []Volume{releasedLast}
+		return []PVWithDelay{releasedLast}
 	}
-	return []Volume{releasedLast, boundLast}
+	return []PVWithDelay{releasedLast, boundLast}
 }
 
 // Unexpected returns the volumes that the user may have expected to get, and must be warned about.
 func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
-	var filledElsewhere []Volume
+	var filledElsewhere []PVWithDelay
 	for _, v := range volumes {
 		switch v.Reason {
 		case BeingDeleted, OlderThanNamespace, BoundElsewhere:
 			unexpected = append(unexpected, v)
 		case FilledElsewhere:
-			filledElsewhere = append(filledElsewhere, v.Volume)
+			filledElsewhere = append(filledElsewhere, v.PVWithDelay)
 		case candidate, Unprotected, TooLate, VolumeOptsOut, ClaimOptsOut, HasOwnVolume:
 			// These are ordinary outcomes, which need no warning.
 		}
@@ -171,7 +171,7 @@ func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 	// An hourly backup that recreates its claim leaves dozens of volumes, so warn only about the
 	// latest.
 	for _, v := range mayBeLatest(filledElsewhere) {
-		unexpected = append(unexpected, PassedOver{Volume: v, Reason: FilledElsewhere})
+		unexpected = append(unexpected, PassedOver{PVWithDelay: v, Reason: FilledElsewhere})
 	}
 	return unexpected
 }
@@ -179,7 +179,7 @@ func Unexpected(volumes []PassedOver) (unexpected []PassedOver) {
 // Missed returns the earlier volumes that a claim must be warned about, now that it is Bound to the
 // PersistentVolume boundTo. facts.Claim is the last version of the claim before it was Bound.
 // rebound says whether boundTo is the volume of an earlier claim.
-func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
+func Missed(facts BindingFacts, boundTo string, rebound bool) []PassedOver {
 	if !Applies(facts.Settings, facts.Class) {
 		return nil
 	}
@@ -196,11 +196,11 @@ func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
 		}
 		switch reason := facts.reasonAgainst(v); {
 		case reason == candidate:
-			missed = append(missed, PassedOver{Volume: v, Reason: BoundElsewhere})
+			missed = append(missed, PassedOver{PVWithDelay: v, Reason: BoundElsewhere})
 		case reason == FilledElsewhere, !rebound:
 			// If the claim was rebound, it has its data back, and only FilledElsewhere is still
 			// reported.
-			missed = append(missed, PassedOver{Volume: v, Reason: reason})
+			missed = append(missed, PassedOver{PVWithDelay: v, Reason: reason})
 		}
 	}
 	return Unexpected(missed)
@@ -208,7 +208,7 @@ func Missed(facts Facts, boundTo string, rebound bool) []PassedOver {
 
 // hasNoEarlierData reports whether pv holds no data of an earlier claim, because pv was created for
 // this claim, or because Kubernetes reserved it for this claim without the sidecar.
-func (f Facts) hasNoEarlierData(pv *corev1.PersistentVolume) bool {
+func (f BindingFacts) hasNoEarlierData(pv *corev1.PersistentVolume) bool {
 	reservedByKubernetes := pv.Spec.ClaimRef.UID == f.Claim.UID &&
 		metav1.HasAnnotation(pv.ObjectMeta, storagehelpers.AnnBoundByController)
 	return reservedByKubernetes || volume.NamedAfter(pv.Name, f.Claim.UID)

@@ -20,13 +20,13 @@ type Reading struct {
 	// At is when the objects were read or, before the first read, when the claim was first seen.
 	At time.Time
 	// Cached is what the caches showed just before the read. It is zero before the first read.
-	Cached   Facts
+	Cached   BindingFacts
 	Decision Decision
 }
 
 // StillWaits returns the decision and true if the cached facts show that the claim is still waiting
 // for kube-controller-manager. Otherwise the caller must read from the API server.
-func (r Reading) StillWaits(cached Facts, now time.Time) (Decision, bool) {
+func (r Reading) StillWaits(cached BindingFacts, now time.Time) (Decision, bool) {
 	if now.Sub(r.At) >= CacheTrust {
 		return Decision{}, false
 	}
@@ -45,7 +45,7 @@ func (r Reading) StillWaits(cached Facts, now time.Time) (Decision, bool) {
 // fingerprint returns values that change with the class, the claim's opt-out, or the volumes of
 // claims with this name. It ignores the writes that bind the reserved volume, which don't affect
 // the decision.
-func (r Reading) fingerprint(facts Facts) []string {
+func (r Reading) fingerprint(facts BindingFacts) []string {
 	parts := []string{facts.Class.ResourceVersion, facts.Claim.Annotations[wellknown.AnnRebind]}
 	for _, v := range facts.namesakes() {
 		parts = append(parts, v.PV.Name)

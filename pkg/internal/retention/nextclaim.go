@@ -22,7 +22,7 @@ func NextClaim(
 	bound *corev1.PersistentVolumeClaim,
 	pv *corev1.PersistentVolume,
 	class *storagev1.StorageClass,
-) rebind.Facts {
+) rebind.BindingFacts {
 	recreated := bound.DeepCopy()
 	recreated.UID = "next"
 	recreated.DeletionTimestamp = nil
@@ -38,10 +38,10 @@ func NextClaim(
 		Duration: time.Hour,
 		Until:    recreated.CreationTimestamp.Add(time.Hour),
 	}
-	return rebind.Facts{
+	return rebind.BindingFacts{
 		Settings: sidecar,
 		Claim:    recreated,
 		Class:    class,
-		Volumes:  []rebind.Volume{{PV: delay.AsReleased(pv), Delay: runningDelay}},
+		Volumes:  []rebind.PVWithDelay{{PV: delay.AsReleased(pv), Delay: runningDelay}},
 	}
 }

@@ -174,7 +174,7 @@ func (s *clusterState) rebinds(v *volume) string {
 
 // rebindFacts returns what the sidecar would see when it decides whether to rebind the volume. If
 // the claim is gone or deleted, it assumes a new claim that fits. The volume must have a class.
-func (s *clusterState) rebindFacts(v *volume) rebind.Facts {
+func (s *clusterState) rebindFacts(v *volume) rebind.BindingFacts {
 	claim := s.claims[v.claimKey]
 	if claim == nil || s.isDeleted(claim) {
 		claim = undo.ClaimFor(v.pv, v.claimKey.Name)
@@ -185,7 +185,7 @@ func (s *clusterState) rebindFacts(v *volume) rebind.Facts {
 	}
 
 	objects := v.driver.objects
-	facts := rebind.Facts{
+	facts := rebind.BindingFacts{
 		Settings:      objects.Settings,
 		Claim:         claim,
 		Class:         v.class,

@@ -72,7 +72,7 @@ func (d *driver) rebindDecision(claim *corev1.PersistentVolumeClaim) rebind.Deci
 		return rebind.Decision{}
 	}
 
-	facts := rebind.Facts{
+	facts := rebind.BindingFacts{
 		Settings:      d.settings(),
 		Claim:         claim,
 		Class:         d.Classes[volume.ClassName(claim)],

@@ -110,13 +110,13 @@ func (l Lists) indexVolumes(settings provisioning.Settings, perNode bool, now ti
 }
 
 // named implements guard.Objects.Volume.
-func (x *volumeIndex) named(pvName string) provisioning.Volume {
+func (x *volumeIndex) named(pvName string) provisioning.BackingVolume {
 	return x.volumeOf(x.byName[pvName])
 }
 
 // sharingDataWith implements guard.Objects.Sharing.
-func (x *volumeIndex) sharingDataWith(v provisioning.Volume) []provisioning.Volume {
-	var sharing []provisioning.Volume
+func (x *volumeIndex) sharingDataWith(v provisioning.BackingVolume) []provisioning.BackingVolume {
+	var sharing []provisioning.BackingVolume
 	for _, pv := range x.byData.Candidates(v) {
 		// In node deployment, the drivers of different nodes may use the same handle for different
 		// volumes.
@@ -129,7 +129,7 @@ func (x *volumeIndex) sharingDataWith(v provisioning.Volume) []provisioning.Volu
 }
 
 // volumeOf converts a PersistentVolume to the form that the guards judge.
-func (x *volumeIndex) volumeOf(pv *corev1.PersistentVolume) provisioning.Volume {
+func (x *volumeIndex) volumeOf(pv *corev1.PersistentVolume) provisioning.BackingVolume {
 	class := x.classes[storagehelpers.GetPersistentVolumeClass(pv)]
 	return guard.VolumeOf(x.settings, pv, provisioning.CSIHandle(pv), class, x.now)
 }

@@ -40,7 +40,7 @@ func VolumeWaits(pv *corev1.PersistentVolume) bool {
 type VolumeFacts struct {
 	// Objects is how the guards look up other objects. OfVolume adds what the Records show.
 	Objects guard.Objects
-	Volume  provisioning.Volume
+	Volume  provisioning.BackingVolume
 	Now     time.Time
 	Attempts
 	// Events are the events of the PersistentVolume, including the Normal ones. They are optional.
@@ -63,7 +63,7 @@ type VolumeFacts struct {
 
 // OfVolume returns why a PersistentVolume is waiting. It also returns the facts and the verdict of
 // the guards from which the wait follows.
-func OfVolume(f VolumeFacts) (Wait, guard.Facts, guard.Verdict) {
+func OfVolume(f VolumeFacts) (Wait, guard.PVFacts, guard.Verdict) {
 	f.Objects.Complete = f.completeFacts
 	f.Objects.Upcoming = f.upcomingVolumes
 	facts, verdict := f.Objects.Judge(f.Volume, f.Now)
@@ -155,7 +155,7 @@ func (f *VolumeFacts) waitForDetach(verdict guard.Verdict) Wait {
 
 // completeFacts implements guard.Objects.Complete. The sidecar knows its operations from memory,
 // whereas a command has only their records.
-func (f *VolumeFacts) completeFacts(facts *guard.Facts) {
+func (f *VolumeFacts) completeFacts(facts *guard.PVFacts) {
 	pv := facts.Volume.PV
 	if !volume.ShouldDelete(pv) {
 		return
@@ -182,12 +182,12 @@ func (f *VolumeFacts) completeFacts(facts *guard.Facts) {
 
 // upcomingVolumes implements guard.Objects.Upcoming. It returns the volumes that are being created
 // and will share the directory of v.
-func (f *VolumeFacts) upcomingVolumes(v provisioning.Volume) []provisioning.Volume {
+func (f *VolumeFacts) upcomingVolumes(v provisioning.BackingVolume) []provisioning.BackingVolume {
 	if !v.Directory.Known {
 		return nil
 	}
 
-	var upcoming []provisioning.Volume
+	var upcoming []provisioning.BackingVolume
 	for _, record := range f.Records {
 		op := record.Operation
 		// Only a first call counts. Once a call has ended without a final answer, the operation is
@@ -195,7 +195,7 @@ func (f *VolumeFacts) upcomingVolumes(v provisioning.Volume) []provisioning.Volu
 		if !isInProgress(record) || op.Progress.Open {
 			continue
 		}
-		other := provisioning.Volume{
+		other := provisioning.BackingVolume{
 			Name:      op.VolumeName,
 			Claim:     claimKeyOf(op),
 			Directory: directory.OfRequest(op.Request.GetParameters()),

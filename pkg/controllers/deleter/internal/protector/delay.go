@@ -21,7 +21,7 @@ import (
 
 // AddDelay completes the facts about a released volume with its delete delay. Annotations that the
 // PV still has to get count as if it had them.
-func (p *Protector) AddDelay(facts *guard.Facts) {
+func (p *Protector) AddDelay(facts *guard.PVFacts) {
 	pv := facts.Volume.PV
 	pvState := p.states.get(pv.UID)
 	if annotated := pvState.applyTo(pv, facts.Volume.Class); annotated != pv {

@@ -19,8 +19,8 @@ func NameOf(claim *corev1.PersistentVolumeClaim) types.NamespacedName {
 }
 
 // RequestedVolume returns the volume, still without a handle, that the plan asks the driver for.
-func RequestedVolume(plan *provisioning.Plan) provisioning.Volume {
-	return provisioning.Volume{
+func RequestedVolume(plan *provisioning.Plan) provisioning.BackingVolume {
+	return provisioning.BackingVolume{
 		Name:      plan.VolumeName(),
 		Claim:     NameOf(plan.Claim),
 		Directory: directory.OfRequest(plan.Request.GetParameters()),

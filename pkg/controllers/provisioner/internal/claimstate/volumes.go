@@ -15,10 +15,10 @@ import (
 // show yet. Some drivers give several claims the same handle or directory, so deleting one volume
 // could erase the data of another that is still being created.
 
-// Volume is the volume of a claim that is being provisioned, or whose PersistentVolume was just
+// UpcomingVolume is the volume of a claim that is being provisioned, or whose PersistentVolume was just
 // saved. Its fields Class and PV are not set.
-type Volume struct {
-	provisioning.Volume
+type UpcomingVolume struct {
+	provisioning.BackingVolume
 	// UID and State are those of the claim.
 	UID   types.UID
 	State provisioning.State
@@ -30,20 +30,20 @@ type Volume struct {
 	// rejected is the volume from an earlier call, if the API server rejected its PersistentVolume
 	// and the operation then went back to calling the driver. The operation may return to that
 	// volume, so its data must not be deleted.
-	rejected *Volume
+	rejected *UpcomingVolume
 }
 
 // withRejected returns v, and its rejected volume if it has one.
-func (v Volume) withRejected() []Volume {
+func (v UpcomingVolume) withRejected() []UpcomingVolume {
 	if v.rejected == nil {
-		return []Volume{v}
+		return []UpcomingVolume{v}
 	}
-	return []Volume{v, *v.rejected}
+	return []UpcomingVolume{v, *v.rejected}
 }
 
 // claimVolumes has the volumes of claims, and their indexes. Table.mu guards it.
 type claimVolumes struct {
-	byUID    map[types.UID]Volume
+	byUID    map[types.UID]UpcomingVolume
 	lastRank uint64
 
 	byHandle index[string]
@@ -65,7 +65,7 @@ type claimVolumes struct {
 
 func newClaimVolumes() claimVolumes {
 	return claimVolumes{
-		byUID:           map[types.UID]Volume{},
+		byUID:           map[types.UID]UpcomingVolume{},
 		byHandle:        index[string]{},
 		byPath:          index[string]{},
 		savedByName:     index[string]{},
@@ -76,7 +76,7 @@ func newClaimVolumes() claimVolumes {
 	}
 }
 
-func (vs *claimVolumes) add(v Volume) {
+func (vs *claimVolumes) add(v UpcomingVolume) {
 	vs.byUID[v.UID] = v
 	for _, tracked := range v.withRejected() {
 		if tracked.Handle != "" {
@@ -122,17 +122,17 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 		volumes.dropHolder(claim)
 	}
 
-	current := Volume{UID: claim, State: state}
+	current := UpcomingVolume{UID: claim, State: state}
 	switch state := state.(type) {
 	case nil, provisioning.Skipped, provisioning.Blocked, provisioning.AwaitingNode:
 		return // These states have no volume to track.
 	case provisioning.Saved:
-		current.Volume = previous.Volume
+		current.BackingVolume = previous.BackingVolume
 		current.Rank = previous.Rank
 		current.Name = state.PV
 		current.Claim = NameOf(state.Claim)
 	case provisioning.Unsaved:
-		current.Volume = provisioning.Volume{
+		current.BackingVolume = provisioning.BackingVolume{
 			Name:      state.PV.Name,
 			Handle:    state.Handle,
 			Claim:     NameOf(state.Plan.Claim),
@@ -142,7 +142,7 @@ func (t *Table) putVolume(claim types.UID, state provisioning.State) {
 		current.Rank = cmp.Or(previous.Rank, volumes.lastRank) // A retry of the save keeps its rank.
 	case provisioning.Beginning, provisioning.Creating, provisioning.Uncertain:
 		op, _ := provisioning.OperationOf(state)
-		current.Volume = RequestedVolume(op.Plan)
+		current.BackingVolume = RequestedVolume(op.Plan)
 		current.rejected = previous.rejected
 		if _, reopened := previous.State.(provisioning.Unsaved); reopened {
 			// The PersistentVolume wasn't saved, and the operation calls the driver again.
@@ -168,7 +168,7 @@ func (t *Table) SetHandle(claim types.UID, handle string) {
 }
 
 // Sharing returns the volumes of other claims whose data may be erased if v is deleted, sorted by name.
-func (t *Table) Sharing(v provisioning.Volume, claim types.UID) (found []Volume) {
+func (t *Table) Sharing(v provisioning.BackingVolume, claim types.UID) (found []UpcomingVolume) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	candidates := t.volumes.byHandle[v.Handle]
@@ -178,17 +178,17 @@ func (t *Table) Sharing(v provisioning.Volume, claim types.UID) (found []Volume)
 
 	for uid := range candidates {
 		for _, other := range t.volumes.byUID[uid].withRejected() {
-			if uid != claim && v.SharesData(other.Volume) {
+			if uid != claim && v.SharesData(other.BackingVolume) {
 				found = append(found, other)
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b Volume) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(found, func(a, b UpcomingVolume) int { return cmp.Compare(a.Name, b.Name) })
 	return found
 }
 
 // VolumeOf returns the volume of the claim, or the zero value if it has none.
-func (t *Table) VolumeOf(claim types.UID) Volume {
+func (t *Table) VolumeOf(claim types.UID) UpcomingVolume {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.volumes.byUID[claim]
@@ -237,7 +237,7 @@ func (t *Table) IsWithheld(claim types.UID) bool {
 	return found
 }
 
-// NoteRemoved is called when a PersistentVolume has vanished. It adds the handle to Volume.Removed
+// NoteRemoved is called when a PersistentVolume has vanished. It adds the handle to UpcomingVolume.Removed
 // for each running call, and returns the claims whose holder was that PersistentVolume.
 func (t *Table) NoteRemoved(pvName, handle string) (waiting []types.UID) {
 	t.mu.Lock()

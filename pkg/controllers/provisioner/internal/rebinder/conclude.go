@@ -88,7 +88,7 @@ func (r *Rebinder) olderVolume(claim *corev1.PersistentVolumeClaim, name string)
 
 // tellOfKept records an event if the volume of an earlier claim is still kept. The event is how a
 // user without cluster-wide permissions learns of the data. Nothing is read from the API server.
-func (r *Rebinder) tellOfKept(facts rebind.Facts, boundTo string) {
+func (r *Rebinder) tellOfKept(facts rebind.BindingFacts, boundTo string) {
 	now := time.Now()
 	kept := rebind.Kept(facts, boundTo, now.Add(-r.reader.Clock.Skew(now)))
 	// If the sidecar runs on every node (node deployment), the node of the volume records the event.
@@ -109,7 +109,7 @@ func (r *Rebinder) warnOfMissed(
 	// if the cache lists it under the claim's name.
 	uncached := slices.DeleteFunc(maybeUncached, func(name string) bool {
 		return name == boundTo ||
-			slices.ContainsFunc(facts.Volumes, func(v rebind.Volume) bool { return v.PV.Name == name })
+			slices.ContainsFunc(facts.Volumes, func(v rebind.PVWithDelay) bool { return v.PV.Name == name })
 	})
 
 	live, err := r.reader.RebindFacts(ctx, claim, facts.Class, uncached)
@@ -170,7 +170,7 @@ func eventRebound(pvName string) provisioning.Event {
 
 // eventKept returns the event about the kept volumes of earlier claims. caution is a warning about
 // the volume's node, or "". With a caution, the event doesn't promise that the data is still there.
-func eventKept(kept []rebind.Volume, caution string) provisioning.Event {
+func eventKept(kept []rebind.PVWithDelay, caution string) provisioning.Event {
 	advice := caution + rebind.KeptAdvice(kept)
 	if kept[0].IsReserved() {
 		return provisioning.Event{

@@ -80,8 +80,8 @@ func (r *Rebinder) Offer(
 
 // cachedRebindFacts returns the input for rebind.Decide as the caches show it. The cached
 // PersistentVolumes lack their size and modes.
-func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) rebind.Facts {
-	facts := rebind.Facts{
+func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) rebind.BindingFacts {
+	facts := rebind.BindingFacts{
 		Settings:         r.reader.Settings,
 		Claim:            claim,
 		Class:            class,
@@ -94,7 +94,7 @@ func (r *Rebinder) cachedRebindFacts(claim *corev1.PersistentVolumeClaim, class 
 }
 
 // offerLive continues Offer with current objects from the API server.
-func (r *Rebinder) offerLive(ctx context.Context, cachedFacts rebind.Facts) (next loop.Result, provision bool) {
+func (r *Rebinder) offerLive(ctx context.Context, cachedFacts rebind.BindingFacts) (next loop.Result, provision bool) {
 	readCtx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	claim, decision, err := r.decideRebind(readCtx, cachedFacts.Claim, cachedFacts.Class)
@@ -158,12 +158,12 @@ func (r *Rebinder) decideRebind(
 // readFacts reads the earlier volumes that matter to the claim, and then the claim.
 func (r *Rebinder) readFacts(
 	ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
-) (rebind.Facts, error) {
+) (rebind.BindingFacts, error) {
 	// Get the uncached names first, because a name is forgotten once the cache has its volume.
 	uncached := r.UncachedNamesakes(claim)
 	names, err := r.reader.NamesakeNames(ctx, claim)
 	if err != nil {
-		return rebind.Facts{}, err
+		return rebind.BindingFacts{}, err
 	}
 
 	// A claim that gets its data from elsewhere, such as a restore, is only warned about its latest
@@ -298,8 +298,8 @@ func (r *Rebinder) countPassedOver(claim *corev1.PersistentVolumeClaim) {
 
 // decidesRebind reports whether this instance asks the API server about the claim's earlier volumes. In
 // node deployment, a node does so only if it has such a volume or is selected for the claim.
-func (r *Rebinder) decidesRebind(cachedFacts rebind.Facts) bool {
-	isHere := func(v rebind.Volume) bool { return !r.reader.OnOtherNode(v.PV) }
+func (r *Rebinder) decidesRebind(cachedFacts rebind.BindingFacts) bool {
+	isHere := func(v rebind.PVWithDelay) bool { return !r.reader.OnOtherNode(v.PV) }
 	return r.reader.Node == "" || volume.SelectedNode(cachedFacts.Claim) == r.reader.Node ||
 		slices.ContainsFunc(cachedFacts.Volumes, isHere)
 }
@@ -307,7 +307,7 @@ func (r *Rebinder) decidesRebind(cachedFacts rebind.Facts) bool {
 // yieldToVolumeNode keeps this node from contending for a claim that is likely to get its earlier
 // volume on another node. The other node may be gone, so this node waits only for a limited time.
 // Whichever node is selected after that wait decides again, and tells the user.
-func (r *Rebinder) yieldToVolumeNode(facts rebind.Facts) (next loop.Result, provision bool) {
+func (r *Rebinder) yieldToVolumeNode(facts rebind.BindingFacts) (next loop.Result, provision bool) {
 	if len(facts.Volumes) == 0 || rebind.Decide(facts).Action == rebind.Provision {
 		return loop.Done(), true
 	}
@@ -335,7 +335,7 @@ func (r *Rebinder) awaitVolumeNode(
 var rbacAdvice = "To print the RBAC rules, an administrator can run this with the NAME and NAMESPACE of the sidecar's Deployment: " +
 	hint.Command(hint.PrintRights())
 
-func errNoNamespaceRight(facts rebind.Facts, err error) error {
+func errNoNamespaceRight(facts rebind.BindingFacts, err error) error {
 	var names []string
 	for _, v := range facts.Volumes {
 		names = append(names, v.PV.Name)

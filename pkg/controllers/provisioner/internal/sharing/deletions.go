@@ -63,7 +63,7 @@ func (c *Checker) CheckNotDeleted(
 	// Publish the handle before looking for deletions, so that either the deleter sees this call,
 	// or this call sees the deletion.
 	c.states.SetHandle(plan.Claim.UID, handle)
-	returned := provisioning.Volume{Handle: handle, Claim: claimstate.NameOf(plan.Claim)}
+	returned := provisioning.BackingVolume{Handle: handle, Claim: claimstate.NameOf(plan.Claim)}
 	deletingPV, err := c.watchDeletion(ctx, plan, returned, call.Began())
 
 	switch {
@@ -87,9 +87,9 @@ func (c *Checker) CheckNotDeleted(
 // be deleting, or "" if there is none. It also has the claim queued when that deletion may be over.
 // callAt is when the CreateVolume call begins or began.
 func (c *Checker) watchDeletion(
-	ctx context.Context, plan *provisioning.Plan, wanted provisioning.Volume, callAt time.Time,
+	ctx context.Context, plan *provisioning.Plan, wanted provisioning.BackingVolume, callAt time.Time,
 ) (_ string, err error) {
-	var inherited []provisioning.Volume
+	var inherited []provisioning.BackingVolume
 	if c.deletions.MayInheritStamp(callAt) && c.mayBeReused(plan, wanted) {
 		inherited, err = c.inheritedDeletions(ctx, wanted, callAt)
 		if err != nil {
@@ -107,7 +107,7 @@ func (c *Checker) watchDeletion(
 // inheritedDeletions returns the volumes with the directory or the handle of v for which an earlier
 // process may have called DeleteVolume. Calls that are stamped on a PV go straight to the tracker,
 // because the deleter may not have seen their PVs yet.
-func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume, callAt time.Time) ([]provisioning.Volume, error) {
+func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.BackingVolume, callAt time.Time) ([]provisioning.BackingVolume, error) {
 	released, err := c.reader.CurrentReleasedSharing(ctx, v)
 	for _, other := range released {
 		if sentAt := deletions.SentAt(other.PV); !sentAt.IsZero() {
@@ -119,7 +119,7 @@ func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume,
 	}
 
 	// A volume got no such call if its delete delay is still running, or if it has another provisioner.
-	deletable := slices.DeleteFunc(released, func(other provisioning.Volume) bool {
+	deletable := slices.DeleteFunc(released, func(other provisioning.BackingVolume) bool {
 		hasSameData := other.Handle == v.Handle || other.Directory.Same(v.Directory)
 		return !volume.ShouldDelete(other.PV) || other.Delayed || !c.reader.Settings.OursPV(other.PV) || !hasSameData
 	})
@@ -130,14 +130,14 @@ func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Volume,
 	allSharing, err := c.reader.CurrentSharing(ctx, v)
 	// Only the last volume of a directory gets a DeleteVolume call. The others leave the directory
 	// to that volume, so no claim needs to wait for them.
-	return slices.DeleteFunc(deletable, func(candidate provisioning.Volume) bool {
+	return slices.DeleteFunc(deletable, func(candidate provisioning.BackingVolume) bool {
 		return !guard.IsLast(candidate, allSharing)
 	}), err
 }
 
 // mayBeReused reports whether anything suggests that another PV has the data of v. It spares an
 // ordinary claim the search for that PV, for which a new leader may have to list all PVs.
-func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.Volume) bool {
+func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.BackingVolume) bool {
 	if v.Directory.Known || v.Handle == "" {
 		return v.Directory.Known // A known directory may be reused. Without a handle, nothing else can tell.
 	}

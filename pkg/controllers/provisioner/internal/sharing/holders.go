@@ -19,12 +19,12 @@ import (
 
 // Upcoming returns the volumes of other claims that may have the data of v, and that have no cached
 // PersistentVolume yet.
-func (c *Checker) Upcoming(v provisioning.Volume, claim types.UID) []provisioning.Volume {
+func (c *Checker) Upcoming(v provisioning.BackingVolume, claim types.UID) []provisioning.BackingVolume {
 	return c.volumesSharing(v, claim, c.isUpcoming)
 }
 
 // isUpcoming reports whether the driver may be working on the volume, or its PV is being saved.
-func (c *Checker) isUpcoming(other claimstate.Volume) bool {
+func (c *Checker) isUpcoming(other claimstate.UpcomingVolume) bool {
 	// A claim that is itself waiting for a deletion must not block that deletion, not even while it
 	// checks whether its wait is over. A volume has a rank once the driver has returned it.
 	if isReturned := other.Rank != 0; !isReturned && c.deletions.IsWaiting(other.UID) {
@@ -43,14 +43,14 @@ func (c *Checker) isUpcoming(other claimstate.Volume) bool {
 // volumesSharing returns the volumes of other claims that may have the data of v and for which
 // include returns true. It leaves out the saved volumes whose PersistentVolume is in the cache.
 func (c *Checker) volumesSharing(
-	v provisioning.Volume, claim types.UID, include func(claimstate.Volume) bool,
-) (found []provisioning.Volume) {
+	v provisioning.BackingVolume, claim types.UID, include func(claimstate.UpcomingVolume) bool,
+) (found []provisioning.BackingVolume) {
 	for _, other := range c.states.Sharing(v, claim) {
 		if _, saved := other.State.(provisioning.Saved); saved && c.reader.Cache.PV(other.Name) != nil {
 			continue
 		}
 		if include(other) {
-			found = append(found, other.Volume)
+			found = append(found, other.BackingVolume)
 		}
 	}
 	return found
@@ -58,7 +58,7 @@ func (c *Checker) volumesSharing(
 
 // VolumeOf describes the volume with the handle, which the driver has returned for the plan and
 // which has no PersistentVolume.
-func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.Volume {
+func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.BackingVolume {
 	v := claimstate.RequestedVolume(plan)
 	v.Handle = handle
 	// The PV that was built from the driver's response says more about the directory than the request.
@@ -70,8 +70,8 @@ func (c *Checker) VolumeOf(plan *provisioning.Plan, handle string) provisioning.
 
 // CheckUnused returns an error if target may have data that somebody needs, or if that is unknown.
 // target is a volume that was created for the claim and is about to be deleted.
-func (c *Checker) CheckUnused(ctx context.Context, target provisioning.Volume, claim types.UID) error {
-	var saved []provisioning.Volume
+func (c *Checker) CheckUnused(ctx context.Context, target provisioning.BackingVolume, claim types.UID) error {
+	var saved []provisioning.BackingVolume
 	upcoming := c.Upcoming(target, claim)
 	pv, err := c.reader.PV(ctx, target.Name) // Another process may just have saved it.
 	if err != nil {
@@ -117,12 +117,12 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 // PersistentVolume that is about to be saved counts too, if its volume was ready first.
 func (c *Checker) holderOfHandle(ctx context.Context, plan *provisioning.Plan, handle string) (string, error) {
 	own := c.states.VolumeOf(plan.Claim.UID)
-	cameFirst := func(other claimstate.Volume) bool {
+	cameFirst := func(other claimstate.UpcomingVolume) bool {
 		// A volume has no rank until it is ready to be saved, and so comes after all that have one.
 		isEarlier := own.Rank == 0 || other.Rank < own.Rank
 		return other.Rank != 0 && isEarlier
 	}
-	if unsaved := c.volumesSharing(provisioning.Volume{Handle: handle}, plan.Claim.UID, cameFirst); len(unsaved) > 0 {
+	if unsaved := c.volumesSharing(provisioning.BackingVolume{Handle: handle}, plan.Claim.UID, cameFirst); len(unsaved) > 0 {
 		return unsaved[0].Name, nil
 	}
 

@@ -164,7 +164,7 @@ func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
 	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle
 	if orphan.Volume.Directory.Known || orphan.Volume.Handle != "" {
-		isBeingRemoved := func(other provisioning.Volume) bool { return c.isBeingRemoved(other.Name) }
+		isBeingRemoved := func(other provisioning.BackingVolume) bool { return c.isBeingRemoved(other.Name) }
 		orphan.Others = slices.DeleteFunc(c.reader.Sharing(orphan.Volume), isBeingRemoved)
 	}
 	return orphan.End()
