@@ -387,7 +387,6 @@ func wantedWiring(s setup) wiring {
 		"Leases": "Operations client in " + leaseNamespace,
 		// The wrapper tells users about the flag if the pod's namespace is missing.
 		"Leases are wrapped":     when(!s.has("--leader-election-namespace"), yes),
-		"Rights":                 unset,
 		"LeaseName":              lease,
 		"Driver":                 driver,
 		"Node":                   node,

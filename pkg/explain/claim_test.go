@@ -10,6 +10,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
@@ -28,6 +29,7 @@ type onlyClasses struct{ lookup.Cache }
 
 func (onlyClasses) Claim(_, _ string) *corev1.PersistentVolumeClaim { return nil }
 func (onlyClasses) PV(string) *corev1.PersistentVolume              { return nil }
+func (onlyClasses) PVOfClaim(types.UID) *corev1.PersistentVolume    { return nil }
 
 func (onlyClasses) Class(name string) *storagev1.StorageClass {
 	class := fixture.Class(name).Provisioner(driverName)

@@ -49,7 +49,7 @@ func (x *Explainer) mayBeOutdated(ctx context.Context, event *corev1.Event, obje
 	}
 
 	switch event.Reason {
-	case wellknown.ReasonInvalidSetting:
+	case "InvalidSetting":
 		// The event is about a mistaken setting.
 		return true
 	case "DeleteDelayLost":

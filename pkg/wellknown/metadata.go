@@ -110,6 +110,3 @@ const (
 	KindSnapshot  = "VolumeSnapshot"
 	GroupSnapshot = "snapshot.storage.k8s.io"
 )
-
-// ReasonInvalidSetting is the reason of the events about mistaken settings, such as a misspelled annotation.
-const ReasonInvalidSetting = "InvalidSetting"

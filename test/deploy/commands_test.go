@@ -24,7 +24,7 @@ var (
 )
 
 // undocumentedFlags are in documents but in no help text: removed flags, flags of other programs, and placeholders.
-var undocumentedFlags = []string{"provisioner", "alsologtostderr", "flag", "help", "dir", "registration", "set"}
+var undocumentedFlags = []string{"provisioner", "provisioning-marker-delay", "alsologtostderr", "flag", "help", "dir", "registration", "set"}
 
 // pages returns the Markdown documents of the repository: path below root → text.
 func pages(t *testing.T) (root string, all map[string]string) {

@@ -20,7 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // Cache provides the watched objects, and notifies the controller of their changes.
@@ -147,7 +146,7 @@ func (c *Controller) updateWarning(object events.Object, mistakes []string) {
 	}
 	if message := summarize(mistakes); c.running && c.lastWarning[object.GetUID()] != message {
 		c.lastWarning[object.GetUID()] = message
-		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, wellknown.ReasonInvalidSetting, "Check the settings: %s", message)
+		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, "InvalidSetting", "Check the settings: %s", message)
 	}
 }
 
