@@ -65,17 +65,42 @@ linters:
     - unused
 
   settings:
-    # These rules keep the layers of pkg/README.md, from the bottom up. A new package counts as edge until a rule names it.
+    # These rules keep the layers of pkg/README.md. A rule that is named after a folder lists the folders that may import it.
     # No entry of a list may be a prefix of another: depguard would overlook the shorter one.
     depguard:
       rules:
-        leaf:
-          files: ["**/pkg/{outcome,text,wellknown,internal/apierr,internal/backoff,internal/hint,internal/host,internal/notice}/*.go", "!$test"]
-          deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: a leaf imports nothing of this module}]
-        # The first exclusion below lists the pure packages. They may import only what does no I/O.
+        app:
+          files: ["**/pkg/**/*.go", "!**/pkg/app/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}]
+        plugin:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/plugin, desc: the sidecar imports nothing of the plugin}]
+        controllers:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,controllers}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
+        setup:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/setup, desc: a higher layer}]
+        driver:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup,driver}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: declare an interface for what you need}]
+        cluster:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup,controllers,cluster}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: a higher layer}]
+        provisioning:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup,controllers,cluster,provisioning}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/provisioning, desc: a higher layer}]
+        volume:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup,controllers,cluster,provisioning,volume}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/volume, desc: a higher layer}]
+        # Everything may import base, and everything that isn't pure may import process.
+        base:
+          files: ["**/pkg/{base,cluster/apierr}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: this package imports nothing of the module}]
+        # The first exclusion below applies forbidigo's rules for pure code to the same folders.
         pure:
           list-mode: strict
-          files: ["**/pkg/**/*.go", "!$test"]
+          files: ["**/pkg/{base,provisioning,volume,cluster/apierr}/**", "!$test"]
           allow: [
             bytes$, cmp$, crypto/sha256$, encoding/, errors$, fmt$, hash/, iter$, maps$, math$, net/http$, os$, path$,
             regexp$, slices$, sort$, strconv$, strings$, sync$, time$, unicode,
@@ -83,94 +108,47 @@ linters:
             github.com/kubernetes-csi/external-snapshotter/client/v8/apis/, sigs.k8s.io/gateway-api/apis/,
             google.golang.org/grpc/codes$, google.golang.org/grpc/status$, google.golang.org/protobuf/,
             k8s.io/api/, k8s.io/apimachinery/, k8s.io/component-helpers/, k8s.io/klog/v2$, k8s.io/utils/ptr$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/delay$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/directory$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/guard$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/hint$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/intree$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/rebind$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/remedy$,
-            github.com/csi-sidecars/external-provisioner/pkg/internal/undo$,
-            github.com/csi-sidecars/external-provisioner/pkg/outcome$,
-            github.com/csi-sidecars/external-provisioner/pkg/provisioning$,
-            github.com/csi-sidecars/external-provisioner/pkg/secret$,
-            github.com/csi-sidecars/external-provisioner/pkg/source$,
-            github.com/csi-sidecars/external-provisioner/pkg/topology$,
-            github.com/csi-sidecars/external-provisioner/pkg/volume$,
-            github.com/csi-sidecars/external-provisioner/pkg/wellknown$,
+            github.com/csi-sidecars/external-provisioner/pkg/base/,
+            github.com/csi-sidecars/external-provisioner/pkg/provisioning,
+            github.com/csi-sidecars/external-provisioner/pkg/volume,
           ]
-        engine:
-          list-mode: lax
-          files: ["**/pkg/{features,loop,readbatch,internal/deletions,internal/jitter}/*.go", "!$test"]
-          deny: [{pkg: github.com/csi-sidecars/external-provisioner/, desc: allow it here if it is below the edge}]
-          allow:
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/backoff$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/directory$
-            - github.com/csi-sidecars/external-provisioner/pkg/internal/jitter$
-            - github.com/csi-sidecars/external-provisioner/pkg/outcome$
-            - github.com/csi-sidecars/external-provisioner/pkg/provisioning$
-            - github.com/csi-sidecars/external-provisioner/pkg/text$
-            - github.com/csi-sidecars/external-provisioner/pkg/volume$
-            - github.com/csi-sidecars/external-provisioner/pkg/wellknown$
-        outside-controllers:
-          files: ["**/pkg/**/*.go", "!**/pkg/{app,controllers}/**", "!$test"]
-          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
-        controllers:
+        election:
+          files: ["**/pkg/**/*.go", "!**/pkg/{app,plugin,setup}/**", "!$test"]
+          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster/election, desc: declare an interface for what you need}]
+        between-controllers:
           list-mode: lax
           files: ["**/pkg/controllers/**/*.go", "!$test"]
-          deny: [{pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: only package app runs controllers}]
+          deny:
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/controllers, desc: controllers share only controllers/shared}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process$, desc: only package app starts and stops the process}
           allow:
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/
             - github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/
-            - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared$
+            - github.com/csi-sidecars/external-provisioner/pkg/controllers/shared
         controller-internals:
           files: ["**/pkg/controllers/*/internal/**/*.go", "!$test"]
           deny:
             - {pkg: github.com/container-storage-interface/spec, desc: only the controller itself calls the driver}
             - {pkg: google.golang.org/grpc$, desc: only the controller itself calls the driver}
-        below-process:
-          files:
-            - "**/pkg/**/*.go"
-            - "!**/pkg/{app,audit,election,explain,preflight,process}/**"
-            - "!**/pkg/internal/{caches,options,plugin,query,workload}/**"
-            - "!$test"
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/driver, desc: declare an interface for what you need}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/election, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/workload, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/process, desc: a higher layer}
-        below-commands:
-          files: ["**/pkg/**/*.go", "!**/pkg/{app,audit,explain,preflight}/**", "!**/pkg/internal/{caches,options,plugin,query}/**", "!$test"]
-          deny:
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/app, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/audit, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/explain, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/caches, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/options, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/plugin, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/internal/query, desc: a higher layer}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/preflight, desc: a higher layer}
         product:
           files: ["**/pkg/**/*.go", "**/cmd/**/*.go", "!**/test/**/*.go", "!$test"]
           deny: [{pkg: github.com/csi-sidecars/external-provisioner/test, desc: the product never imports its tests}]
-        # These files are in higher layers, but leave the I/O to others.
+        # These files are in folders that do I/O, but leave it to other files.
         deciding-files:
           files:
-            - "**/pkg/controllers/*/{checks,plan}.go"
+            - "**/pkg/controllers/*/plan.go"
             - "**/pkg/controllers/capacity/state.go"
-            - "**/pkg/internal/{deletions,plugin/waits}/*.go"
-            - "**/pkg/internal/plugin/deleted/{companions,hazards,obstacles,outlook,plan,refusals,rescue,risk,situation,stages,step,successor,turns}.go"
-            - "**/pkg/nodedeployment/{contention,order,topology}.go"
-            - "**/pkg/operations/{classify,codec,content,names,operation,slot}.go"
+            - "**/pkg/{cluster/deletions,plugin/waits}/*.go"
+            - "**/pkg/plugin/commands/deleted/{companions,hazards,obstacles,outlook,plan,refusals,rescue,risk,situation,stages,step,successor,turns}.go"
+            - "**/pkg/cluster/nodedeployment/{contention,order,topology}.go"
+            - "**/pkg/cluster/operations/{classify,codec,content,names,operation,slot}.go"
             - "!$test"
           deny:
             - {pkg: context, desc: this file decides; other files read and write}
             - {pkg: k8s.io/client-go, desc: this file decides; other files read and write}
             - {pkg: net, desc: this file decides; other files read and write}
             - {pkg: os, desc: this file decides; other files read and write}
-            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster, desc: this file decides; other files read and write}
+            - {pkg: github.com/csi-sidecars/external-provisioner/pkg/cluster$, desc: this file decides; other files read and write}
 
     # The word before the colon says where a rule holds; see exclusions below.
     forbidigo:
@@ -206,7 +184,7 @@ linters:
           pkg: ^k8s\.io/klog/v2$
           msg: "pkg: log through klog.FromContext(ctx)"
         - pattern: DefaultFeatureGate
-          msg: "product: gates come in as features.Gates"
+          msg: "product: gates come in as options.Gates"
         - pattern: ^os\.Exit$
           pkg: ^os$
           msg: "main: only main.go and TestMain end the process"
@@ -282,15 +260,14 @@ linters:
     generated: strict
     presets: [std-error-handling]
     rules:
-      # This is the list of the pure packages, together with the leaves that they may import.
-      - linters: [depguard, forbidigo]
-        path-except: ^pkg/(outcome|provisioning|secret|source|text|topology|volume|wellknown|internal/(apierr|backoff|delay|directory|guard|hint|intree|nodelocal|rebind|remedy|retention|undo))/
-        text: "pure:|list 'pure'"
+      - linters: [forbidigo]
+        path-except: ^pkg/(base|provisioning|volume|cluster/apierr)/
+        text: "pure:"
       - linters: [forbidigo]
         path: (_test\.go$|^test/|^hack/)
         text: "(pure|product|pkg):"
       - linters: [forbidigo]
-        path: ^(cmd|pkg/app|pkg/internal/query)/
+        path: ^(cmd|pkg/app|pkg/plugin/query)/
         text: "pkg:"
       - linters: [forbidigo]
         path: (/main\.go$|^pkg/app/command\.go$|_test\.go$)
@@ -309,7 +286,7 @@ linters:
         text: should have a godoc \("(String|Error|Unwrap)"\)
       # There a comment stands above a group of strings.
       - linters: [godoclint]
-        path: ^pkg/wellknown/
+        path: ^pkg/base/wellknown/
         text: should start with symbol name
       # Timers, informer stores and gRPC servers call back without the context of whoever set them up.
       - linters: [contextcheck]
@@ -319,7 +296,7 @@ linters:
         text: ^SA1019. \(k8s\.io/api/core/v1\.PersistentVolume(Source|Spec)\)\.(AWSElasticBlockStore|AzureFile|Cinder|FlexVolume|GCEPersistentDisk) is deprecated
       # gRPC dictates how many arguments an interceptor takes.
       - linters: [revive]
-        path: ^pkg/(driver/(exchange|metrics|redact)|trace/calls)\.go$
+        path: ^pkg/(driver/(exchange|metrics|redact)|process/trace/calls)\.go$
         text: argument-limit
       # Where a linter is off, its exceptions are no less true.
       - linters: [nolintlint]

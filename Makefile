@@ -24,7 +24,7 @@ TAGS = $(shell $(RUN_GO) list -f '{{join context.BuildTags ","}}' unsafe)
 CONTROL_PLANE ?=
 # Arguments for every `go test`, such as TESTARGS='-run Delete -v'.
 TESTARGS ?=
-# What `make test` runs instead of its usual selection: some of SUITES, or packages such as ./pkg/loop.
+# What `make test` runs instead of its usual selection: some of SUITES, or packages such as ./pkg/process/loop.
 PKG :=
 SUITES := unit integration e2e cluster chaos upgrade benchmarks release
 # What `make test` and `make test-long` add to each `go test`.
@@ -65,13 +65,14 @@ CLUSTER_TEST = $(TEST) -p=2 -parallel=$(PARALLEL) $(TESTARGS)
 UPGRADE := ^Test(Upgrade|Downgrade)
 # What `make test-long` leaves to `make test`: the tests of test/e2e that -short doesn't change.
 REPEATS :=
-UNIT := ./cmd/... ./hack/... ./pkg/... ./test/bench/... ./test/deploy/... ./test/util/fakeapi/... ./test/util/fixture/... ./test/util/golden/... ./test/memdriver/...
+UNIT := ./cmd/... ./hack/... ./pkg/... ./test/sweep/... ./test/bench/... ./test/deploy/... ./test/util/fakeapi/... ./test/util/fixture/... ./test/util/golden/... ./test/memdriver/...
 INTEGRATION := ./test/integration/... ./test/util/cluster/...
 # `make test-long` repeats all unit tests with the race detector, except those that are listed here.
 # These packages share no state between goroutines.
 RACE_EXEMPT := cmd/csi-provisioner hack/refdoc hack/shorttests hack/testsummary test/deploy test/util/golden \
-	$(addprefix pkg/,audit features outcome provisioning secret source text volume) \
-	$(addprefix pkg/internal/,apierr backoff delay directory options plugin/waits rebind remedy retention workload)
+	$(addprefix pkg/,base/backoff base/outcome base/text cluster/apierr plugin/commands/audit plugin/waits plugin/workload setup/options) \
+	$(addprefix pkg/,provisioning provisioning/rebind provisioning/retention) \
+	$(addprefix pkg/,volume volume/delay volume/directory volume/remedy volume/secret volume/source)
 # These are tests of scale, which the race detector makes very slow.
 RACE_EXEMPT_TESTS := TestServedVolumesAreSmall TestEventSpamFilterOfManyObjects TestEncoderEvictsLongLists \
 	TestYoungOrphansDoNotEndForTheirNumber TestRestartInRandomNamespaces TestAdviceInRandomNamespaces
@@ -82,7 +83,7 @@ LONG := ./test/duel ./test/demo ./test/artifact ./test/drivertest
 SHORT_PARITY = $(if $(filter -short,$(MODE)),./test/parity)
 # Packages start in the order of their first mention, so the longest come first.
 BESIDE_E2E = $(LONG) $$($(RUN_GO) list ./test/... | \
-	grep -v -E '/test/(util/)?(artifact|bench|chaos|cluster|demo|deploy|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity)(/|$$)')
+	grep -v -E '/test/(util/)?(artifact|bench|chaos|cluster|demo|deploy|drivertest|duel|e2e|fakeapi|fixture|golden|integration|memdriver|node|parity|sweep)(/|$$)')
 # An informer object that is changed in place makes the tests panic. Not in the unit tests: the detector looks once a
 # second, and theirs simulate days. Nor in `make test`: it copies each object in each process.
 test-cluster test-integration test-e2e long-e2e race-cluster test-upgrade test-chaos: export KUBE_CACHE_MUTATION_DETECTOR = $(if $(filter -short,$(MODE)),false,true)
@@ -129,7 +130,7 @@ build: ## the static binary bin/csi-provisioner, with its version
 help: ## list the targets (the default)
 	@awk -F ':.*## ' 'sub(/^##@ /, "") {print (groups++ ? "\n" : "") $$0} \
 		/^[a-z0-9-]+:.*## / {printf "  %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-	@printf '\n%s\n  %s\n' 'To run one package or suite, use `make test PKG=./pkg/loop`, or set PKG to one of:' '$(SUITES)'
+	@printf '\n%s\n  %s\n' 'To run one package or suite, use `make test PKG=./pkg/process/loop`, or set PKG to one of:' '$(SUITES)'
 
 ##@ More tests and benchmarks
 
@@ -167,7 +168,7 @@ race-unit:
 .PHONY: test-sweep
 test-sweep: ONE_IN = 1
 test-sweep: ## a fault or a user's action at every request, in simulated time; MATCH=<pattern> selects cases, CASE=<name> traces one
-	@$(call GO_TEST,pkg/internal/sweep) -v -timeout=0 -run='^Test$(if $(CASE),Replay,(Sweep|KnownWindows|ChurnLeavesNothingBehind))$$' \
+	@$(call GO_TEST,test/sweep) -v -timeout=0 -run='^Test$(if $(CASE),Replay,(Sweep|KnownWindows|ChurnLeavesNothingBehind))$$' \
 		-sweep.one-in=$(ONE_IN) -sweep.match='$(value MATCH)' -sweep.case='$(CASE)'
 
 .PHONY: test-parity
@@ -208,7 +209,7 @@ test-chaos: build cluster-binaries
 coverage: ## which statements of pkg/ the unit tests run, by package; bin/coverage/index.html shows the lines
 	@rm -rf bin/coverage && mkdir -p bin/coverage
 	@# The child processes of a test write to GOCOVERDIR, which go test would replace.
-	@$(TEST) -coverpkg=./pkg/... -exec="env 'GOCOVERDIR=$(CURDIR)/bin/coverage'" ./pkg/... \
+	@$(TEST) -coverpkg=./pkg/... -exec="env 'GOCOVERDIR=$(CURDIR)/bin/coverage'" ./pkg/... ./test/sweep \
 		-args -test.gocoverdir='$(CURDIR)/bin/coverage' | sed 's/coverage: .*//'
 	@# A package without statements gets no line of its own, so grep leaves it out.
 	@$(RUN_GO) tool covdata percent -i=bin/coverage | grep -o -E 'pkg/[^[:space:]]+[[:space:]]+coverage: .*'

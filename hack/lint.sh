@@ -17,7 +17,7 @@ echo "actionlint: GitHub workflows"
 go -C hack/release tool actionlint || status=1
 
 echo "logcheck: contextual logging"
-tool logcheck -config hack/logcheck.conf -check-contextual -check-with-helpers -check-key ./cmd/... ./pkg/... || status=1
+tool logcheck -config hack/logcheck.conf -check-contextual -check-with-helpers -check-key ./cmd/... ./pkg/... ./test/sweep || status=1
 
 if command -v shellcheck >/dev/null; then
   echo "shellcheck"

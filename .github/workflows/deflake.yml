@@ -17,8 +17,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-        - {name: unit, packages: ./cmd/... ./hack/... ./pkg/...}
-        - {name: cluster, packages: ./test/...}
+        - {name: unit, packages: ./cmd/... ./hack/... ./pkg/... ./test/sweep}
+        - {name: cluster, packages: "$$(go list ./test/... | grep -v /test/sweep)"} # make reads $$ as $.
     steps:
     - uses: actions/checkout@v5
       with:

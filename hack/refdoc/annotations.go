@@ -13,7 +13,7 @@ var identifier = regexp.MustCompile(`\w+`)
 // setByUsers names the constants of the annotations that the page lists first.
 var setByUsers = []string{"AnnDeleteDelay", "AnnTemporaryOwners", "AnnRebind", "AnnForgetOperation", "AnnAllowVolumeModeChange"}
 
-// backupLabel is the only key that isn't in pkg/wellknown, where it would become part of the Go API.
+// backupLabel is the only key that isn't in pkg/base/wellknown, where it would become part of the Go API.
 var backupLabel = constant{
 	name:  "LabelExcludeFromBackup",
 	value: "velero.io/exclude-from-backup",
@@ -21,9 +21,9 @@ var backupLabel = constant{
 }
 
 // annotationsPage returns the page of annotations, finalizers, labels and class parameters, from the constants of
-// pkg/wellknown. A constant without a comment shares that of the one before.
+// pkg/base/wellknown. A constant without a comment shares that of the one before.
 func annotationsPage(root string) (string, error) {
-	folder := filepath.Join(root, "pkg", "wellknown")
+	folder := filepath.Join(root, "pkg", "base", "wellknown")
 	keys, err := compiledStrings(folder)
 	if err != nil {
 		return "", err

@@ -36,8 +36,7 @@ func eventsPage(root string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	folders = append(folders, filepath.Join(root, "pkg", "provisioning"),
-		filepath.Join(root, "pkg", "internal", "driveraway"), filepath.Join(root, "pkg", "internal", "settingwatch"))
+	folders = append(folders, filepath.Join(root, "pkg", "provisioning"))
 	var events []event
 	for _, folder := range folders {
 		files, err := parseFolder(folder)

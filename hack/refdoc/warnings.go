@@ -11,7 +11,7 @@ import (
 
 // warningsFile has the table of the sidecar's Warnings. Its package is internal, so refdoc parses
 // the file instead of importing it.
-const warningsFile = "pkg/internal/plugin/waits/sidecarwarnings.go"
+const warningsFile = "pkg/plugin/waits/sidecarwarnings.go"
 
 // warningMeanings returns the comment of each row in the table of Warnings, keyed by reason and type.
 func warningMeanings(root string) (map[string]string, error) {

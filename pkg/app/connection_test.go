@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 // readingCommands has a command line for each command that needs no driver.

@@ -12,25 +12,25 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/topologyinformer"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/cloneprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/driveraway"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/settingwatch"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/snapshotprotect"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/driveraway"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/settingwatch"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 )
 
 // builder constructs the sidecar's controllers once the CSI driver is connected, and gives each one
@@ -42,7 +42,7 @@ type builder struct {
 	reader    *lookup.Reader
 	settings  provisioning.Settings
 	// holder identifies this process as the holder of Leases.
-	holder host.Holder
+	holder process.SimulatedHolder
 	// background lists the tasks that run whether or not this process is the leader. They start
 	// before the controllers and stop after them.
 	background []task
@@ -57,8 +57,8 @@ type task struct {
 // newHolder returns this process's identity for Leases. It also tries to take a lock within the pod.
 // If it gets the lock, any process that held the lock earlier has exited, so the Leases of that
 // process can be taken over at once.
-func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) host.Holder {
-	if simulation := host.Simulated(ctx); simulation != nil {
+func (s *sidecar) newHolder(ctx context.Context, d *driver.Driver) process.SimulatedHolder {
+	if simulation := process.Simulated(ctx); simulation != nil {
 		return simulation.Holder // A test simulates this process.
 	}
 	holder, err := s.options.Holder(d.Identity().Name)
@@ -151,7 +151,7 @@ type noCapacity struct {
 
 // capacity returns the controller that publishes CSIStorageCapacity objects. It asks the API server
 // for the owner of those objects, such as the sidecar's Deployment.
-func (b *builder) capacity(ctx context.Context, topology *segments.Index) (capacityController, error) {
+func (b *builder) capacity(ctx context.Context, topology *topologyinformer.Index) (capacityController, error) {
 	o := b.options.Capacity
 	env := b.options.Environment
 	if !o.Enabled {

@@ -8,11 +8,11 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // prepareElection sets up leader election, or returns nil if it is disabled. It starts to read the
@@ -49,7 +49,7 @@ func (b *builder) newLeader() (*election.Leader, error) {
 
 // runAsLeader starts the controllers once this process holds the Lease, or at once if leader is nil.
 func (b *builder) runAsLeader(ctx context.Context, leader *election.Leader, all controllers) {
-	if simulation := host.Simulated(ctx); simulation != nil {
+	if simulation := process.Simulated(ctx); simulation != nil {
 		simulation.Wired(b, all) // Tests that simulate a process inspect its parts.
 	}
 

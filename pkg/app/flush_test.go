@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 

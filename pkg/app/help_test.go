@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 func TestNoLineOfAHelpEndsInASpace(t *testing.T) {

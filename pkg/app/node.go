@@ -6,16 +6,16 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodedeployment"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodelabel"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/nodecleanup"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // With --node-deployment, a sidecar runs on every node, and one of them can be elected to clean up

@@ -17,9 +17,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -156,7 +156,7 @@ func (s *shop) addWaitingClaims() {
 	s.addEvent(wellknown.KindClaim, "failing", "PolicyViolation", "a label is missing")
 	s.addEvent(wellknown.KindClaim, "failing", "OperationNotRecorded", "a quota is full")
 	s.addEvent(wellknown.KindClaim, "failing", "VolumeKept",
-		notice.Report{Reason: "kept", Volume: "pvc-1", Driver: shopDriver, Text: "look for it"}.String())
+		provisioning.ReportNotice{Reason: "kept", Volume: "pvc-1", Driver: shopDriver, Text: "look for it"}.String())
 
 	s.addClaim(fixture.Claim("clone").FromClaim("missing"))
 	s.addClaim(fixture.Claim("named").Volume("missing"))

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/pflag"
 	logsapi "k8s.io/component-base/logs/api/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 // Options configure one sidecar. NewOptions returns the defaults, which flags or an embedding program

@@ -24,12 +24,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/query"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -116,7 +116,7 @@ func newCrowdedShop() *shop {
 		s.addClaim(fixture.Claim(name))
 		s.addEvent(wellknown.KindClaim, name, "ProvisioningFailed", "rpc error: "+failures[i%2])
 		s.addEvent(wellknown.KindClaim, name, "OperationNotRecorded", "a quota is full for "+name)
-		report := notice.Report{Reason: "kept", Volume: "pvc-2", Driver: fmt.Sprint("driver-", i), Text: "look for it"}
+		report := provisioning.ReportNotice{Reason: "kept", Volume: "pvc-2", Driver: fmt.Sprint("driver-", i), Text: "look for it"}
 		s.addEvent(wellknown.KindClaim, name, "VolumeKept", report.String())
 
 		namespace := fmt.Sprint("tenant-", i)
@@ -160,14 +160,14 @@ func answersInCrowdedShop(t *testing.T, commands []string, socket string) (answe
 
 		for _, line := range commands {
 			_, user, _ := strings.Cut(line, "--as=")
-			simulation := &host.Simulation{API: unevenNetwork{next: transport, user: user}}
+			simulation := &process.Simulation{API: unevenNetwork{next: transport, user: user}}
 			if strings.HasPrefix(line, "audit") {
 				// Simulated time stands still while a real socket is open, so no request may be delayed.
 				simulation.API = transport
 				simulation.DialDriver = func(context.Context) (net.Conn, error) { return net.Dial("unix", socket) }
 				line += " --csi-address=" + socket
 			}
-			ctx := host.WithSimulation(klog.NewContext(t.Context(), klog.Logger{}), simulation)
+			ctx := process.WithSimulation(klog.NewContext(t.Context(), klog.Logger{}), simulation)
 			answers = append(answers, answerOf(ctx, t, line))
 		}
 	})

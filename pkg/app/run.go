@@ -7,10 +7,10 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 // Run validates the options, logs their warnings, and runs the sidecar until ctx ends. Then it stops

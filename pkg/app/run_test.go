@@ -23,13 +23,13 @@ import (
 	k8stesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 )

@@ -13,8 +13,8 @@ import (
 	clientfeatures "k8s.io/client-go/features"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/options"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 // These constants tune the Go runtime for a sidecar that should use little memory and CPU.
@@ -124,7 +124,7 @@ func setUpWatchDecoding(logger klog.Logger, env options.Environment) {
 // settleRuntime releases the memory that only startup needed and, if reduceProcs is true, lowers
 // GOMAXPROCS. Call it once the caches have synced. It returns early if ctx ends.
 func settleRuntime(ctx context.Context, reduceProcs bool) {
-	if host.Simulated(ctx) != nil {
+	if process.Simulated(ctx) != nil {
 		return // A process that a test simulates must leave the Go runtime alone.
 	}
 

@@ -21,12 +21,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/rest"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/caches"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/caches"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )

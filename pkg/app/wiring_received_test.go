@@ -23,9 +23,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // Most parts keep their Config in the field cfg. The provisioner and the deleter copy each field to
@@ -284,7 +283,7 @@ func (i *inspector) describe(v reflect.Value) string {
 		return pairs(value.Map())
 	case map[string]string:
 		return pairs(value)
-	case *serverclock.Clock:
+	case *cluster.ServerClock:
 		return when(value == i.clients.Clock, "the clock of the clients")
 	case time.Duration:
 		return value.String()

@@ -23,7 +23,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -87,7 +86,7 @@ func newSimulation(t *testing.T, s setup) *simulation {
 
 	ctx, cancel := context.WithCancelCause(klog.NewContext(context.Background(), klog.Logger{}))
 	m.signal = func() { cancel(process.ErrSignal) }
-	m.ctx = host.WithSimulation(ctx, &host.Simulation{
+	m.ctx = process.WithSimulation(ctx, &process.Simulation{
 		API:        m,
 		DialDriver: socket.DialContext,
 		Holder:     simulatedHolder{},

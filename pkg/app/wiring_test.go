@@ -15,15 +15,15 @@ import (
 	"github.com/spf13/pflag"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/nodecleanup"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/features"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/process"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 	"github.com/csi-sidecars/external-provisioner/test/util/collector"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -107,7 +107,7 @@ func TestEachFlagReachesAPart(t *testing.T) {
 			}
 		})
 	}
-	for _, gate := range features.Known() {
+	for _, gate := range options.KnownGates() {
 		inputs = append(inputs, gatePrefix+gate)
 	}
 
@@ -327,7 +327,7 @@ func wantedWiring(s setup) wiring {
 		"Scope":            when(onNode, "nodecache.Scope"),
 		"Clock":            "the clock of the clients",
 		"Settings":         "the settings",
-		"Topologies":       when(topology, "segments.Index"),
+		"Topologies":       when(topology, "topologyinformer.Index"),
 		"Translator":       translator,
 		"Secrets":          when(s.has("--secret-cache-ttl"), "secretcache.Cache"),
 		"Secrets.ttl":      s.get("--secret-cache-ttl"),
@@ -393,7 +393,7 @@ func wantedWiring(s setup) wiring {
 		"Identity":               holderIdentity,
 		"Exclusive":              when(elected, yes),
 		"ForeignLeaderSince":     closure,
-		"SamePod":                "host.Holder.Replaces",
+		"SamePod":                "process.SimulatedHolder.Replaces",
 		"Versions":               "cluster.Informers.Versions",
 		"ReadOnly":               when(!s.has("--operation-leases"), yes),
 		"SharesElectionPriority": unset, // See TestKubeconfigReachesTheClients.
@@ -462,7 +462,7 @@ func wantedWiring(s setup) wiring {
 		owner := "the owner at level " + s.get("--capacity-ownerref-level")
 		w["capacity"] = fields{
 			"Driver":                   "driver.Driver",
-			"Segments":                 "segments.Index",
+			"Segments":                 "topologyinformer.Index",
 			"Classes":                  "cluster.Informers",
 			"Objects":                  "capacity.Objects",
 			"Owner":                    owner,
@@ -492,7 +492,7 @@ func wantedWiring(s setup) wiring {
 		"Leases":    "Lease client",
 		"Namespace": leaseNamespace,
 		"Identity":  holderIdentity,
-		"Replaces":  "host.Holder.Replaces",
+		"Replaces":  "process.SimulatedHolder.Replaces",
 		"Labels":    s.get("--leader-election-labels"),
 	}
 	if elected {

@@ -8,8 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // boundPV is the compact form in which the cache stores a CSI PersistentVolume of this driver that

@@ -17,8 +17,7 @@ import (
 	"k8s.io/client-go/transport"
 	"k8s.io/client-go/util/flowcontrol"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
-	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/readbatch"
 )
 
 // ClientConfig configures the sidecar's clients for the API server. Limits that are zero get a default.
@@ -85,7 +84,7 @@ type Clients struct {
 	Grants GrantsClient
 
 	// Clock is the API server's clock. The responses to these clients set it.
-	Clock *serverclock.Clock
+	Clock *ServerClock
 
 	// SharesElectionPriority is true for a service account in kube-system. When that account gets,
 	// creates or updates any Lease, API Priority and Fairness uses the priority level of the control
@@ -138,7 +137,7 @@ func NewClients(cfg *rest.Config, settings ClientConfig) (*Clients, error) {
 	if err != nil {
 		return nil, fmt.Errorf("HTTP client: %w", err)
 	}
-	clock := &serverclock.Clock{}
+	clock := &ServerClock{}
 	mainConn = withServerClock(mainConn, clock)
 	operationsConn := mainConn
 	if settings.OperationsConnection {
@@ -236,7 +235,7 @@ func newHTTPClient(cfg *rest.Config, settings ClientConfig, batcher *readbatch.B
 }
 
 // withServerClock returns a copy of the client whose responses set the clock.
-func withServerClock(client *http.Client, clock *serverclock.Clock) *http.Client {
+func withServerClock(client *http.Client, clock *ServerClock) *http.Client {
 	return intercept(client, func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 		response, err := next.RoundTrip(r)
 		if err == nil {

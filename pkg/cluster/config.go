@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // Address locates the API server. The zero value means the in-cluster configuration.
@@ -39,7 +39,7 @@ type Address struct {
 // the server's URL alone, and otherwise the pod's service account. It reads files, but sends no request.
 // NewClients sets the rate limits and the user agent on copies of the result.
 func RESTConfig(ctx context.Context, from Address) (*rest.Config, error) {
-	if simulation := host.Simulated(ctx); simulation != nil { // Tests can simulate the API server.
+	if simulation := process.Simulated(ctx); simulation != nil { // Tests can simulate the API server.
 		return &rest.Config{Host: "http://simulation.invalid", Transport: simulation.API}, nil
 	}
 

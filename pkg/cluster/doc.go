@@ -21,6 +21,7 @@
 //   - access.go remembers which verbs RBAC refuses, and account.go recognizes a service account of
 //     kube-system.
 //   - owner.go finds the owner of the capacity objects, and discovery.go asks whether a kind is served.
+//   - attributesclass.go reads a VolumeAttributesClass in the version that the API server serves.
 //
 // # How requests are sent
 //
@@ -30,10 +31,12 @@
 //   - pings.go closes a connection that has gone silent, and watchtransport.go lets a watch resume
 //     after its connection is closed.
 //   - decode.go has the codecs that read the responses, and grants.go the client for ReferenceGrants.
+//   - serverclock.go follows the API server's clock through the responses.
 //
 // # When a cache can be trusted
 //
 //   - outage.go resumes a watch after an outage of the API server.
+//   - await.go waits for the end of an outage, so that an informer's backoff doesn't grow.
 //   - ahead.go notices a cache that is ahead of the API server, as after a restore of etcd.
 //   - catchup.go tells a new leader when a cache has its predecessor's writes, and bookmark.go finds
 //     that out sooner.

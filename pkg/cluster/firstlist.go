@@ -7,7 +7,7 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 )
 
 // A cache may first try a plain list (an ordinary LIST request) in place of client-go's streaming

@@ -20,9 +20,9 @@ import (
 	"k8s.io/klog/v2"
 	gatewayv1beta1 "sigs.k8s.io/gateway-api/apis/v1beta1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodecache"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // InformersConfig says what the sidecar's shared informers watch, and how much of each object they keep.

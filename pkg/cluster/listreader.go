@@ -17,7 +17,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/pager"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/protolist"
 )
 
 // These limit a page of a list whose objects are trimmed as they arrive. They protect the API

@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodecache"
 )
 
 // limitTo makes the caches of PVs and PVCs store only what one node needs. With --node-deployment,

@@ -11,8 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/outage"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
 )
 
 const (
@@ -100,7 +99,7 @@ func (c *Cache) awaitEndOfOutage(ctx context.Context, err error) {
 	// fromWatchCache means that every node runs this cache. That cache relies on client-go's backoff
 	// instead, or all nodes would come back at the same moment.
 	if !c.fromWatchCache {
-		outage.Await(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+		AwaitServer(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 	}
 }
 
@@ -108,7 +107,7 @@ func (c *Cache) awaitEndOfOutage(ctx context.Context, err error) {
 // the cache, a missing permission counts as an outage too.
 func (c *Cache) awaitAfterList(ctx context.Context, err error) {
 	if c.required && !c.fromWatchCache {
-		outage.AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
+		AwaitAccess(ctx, err, c.list, func(err error) { c.watchFailed(ctx, nil, err) })
 		return
 	}
 	if apierrors.IsForbidden(err) && c.wasNeverGranted() {

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 )
 
 // OwnerConfig tells Owner how to find the object that owns the sidecar's CSIStorageCapacity objects.

@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 )
 
 // These queries find the claims that aren't Bound, which are called waiting. They mostly serve

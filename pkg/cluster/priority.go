@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/readbatch"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/readbatch"
 )
 
 const (

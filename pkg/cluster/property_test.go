@@ -21,12 +21,12 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 )
 
 // Whatever form an object is stored in, readers, indexes and handlers give what a search of the plain
@@ -160,7 +160,7 @@ func isOurs(claim *corev1.PersistentVolumeClaim) bool {
 
 func isRelevant(claim *corev1.PersistentVolumeClaim) bool {
 	concernsClones := claim.DeletionTimestamp != nil || claim.Finalizers != nil || claim.Spec.DataSourceRef != nil
-	return isOurs(claim) || concernsClones || guard.AsksByName(claim)
+	return isOurs(claim) || concernsClones || deleteguard.AsksByName(claim)
 }
 
 func (c *randomCluster) plainClaims(t *testing.T) (plain []*corev1.PersistentVolumeClaim) {
@@ -190,7 +190,7 @@ func checkClaimReaders(t *testing.T, i *Informers, plain []*corev1.PersistentVol
 		wantMatching(t, "ClaimByUID", unlessNil(i.ClaimByUID(uid)), plain, func(c claim) bool { return c.UID == uid && isRelevant(c) })
 		wantMatching(t, "ClaimsBySource", i.ClaimsBySource(key), plain, func(c claim) bool { return source.Key(c) == key })
 		wantMatching(t, "WaitingClaimsBySource", i.WaitingClaimsBySource(key), plain, func(c claim) bool { return source.Key(c) == key && !rebind.IsBound(c) })
-		wantMatching(t, "ClaimsAskingFor", i.ClaimsAskingFor(word), plain, func(c claim) bool { return guard.AsksByName(c) && c.Spec.VolumeName == word })
+		wantMatching(t, "ClaimsAskingFor", i.ClaimsAskingFor(word), plain, func(c claim) bool { return deleteguard.AsksByName(c) && c.Spec.VolumeName == word })
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodecache"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodecache"
 )
 
 // errSelectorDropped makes client-go's reflector list again.

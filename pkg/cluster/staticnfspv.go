@@ -3,7 +3,7 @@ package cluster
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // staticNFSPV is the compact form in which the cache stores a hand-written PersistentVolume with an

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // claim is the informer transform that shrinks a PersistentVolumeClaim before it is cached. A claim
@@ -86,7 +86,7 @@ func requestedVolume(obj any) string {
 	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
 		return "" // Nearly all claims end here, which saves converting them.
 	}
-	if claim := asClaim(obj); claim != nil && guard.AsksByName(claim) {
+	if claim := asClaim(obj); claim != nil && deleteguard.AsksByName(claim) {
 		return claim.Spec.VolumeName
 	}
 	return ""

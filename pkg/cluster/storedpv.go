@@ -8,10 +8,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/retention"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // pv is the informer transform that shrinks a PersistentVolume before it is cached. A PV of this driver
@@ -109,9 +109,9 @@ func (t *trimmer) shareValues(pv *corev1.PersistentVolume) {
 	}
 }
 
-// neededAnnotations are the annotations that a CSI volume keeps in the cache. guard.Annotations
+// neededAnnotations are the annotations that a CSI volume keeps in the cache. deleteguard.Annotations
 // returns those that the checks before a deletion read.
-var neededAnnotations = append(guard.Annotations(),
+var neededAnnotations = append(deleteguard.Annotations(),
 	// These name the Secret for DeleteVolume.
 	wellknown.AnnDeletionSecretName, wellknown.AnnDeletionSecretNamespace,
 	// This tells of a DeleteVolume call that may still be running.

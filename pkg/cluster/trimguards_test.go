@@ -7,9 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -18,16 +18,16 @@ import (
 func TestGuardsJudgeWholeAndTrimmedObjectsAlike(t *testing.T) {
 	t.Parallel()
 	settings, now := provisioning.Settings{Driver: testDriver}, time.Now()
-	judge := func(pv, twin *corev1.PersistentVolume) (guard.Action, string) {
-		factsOf := func(pv *corev1.PersistentVolume) guard.PVFacts {
-			v := guard.VolumeOf(settings, pv, pv.Spec.CSI.VolumeHandle, nil, now)
-			return guard.PVFacts{Settings: settings, Now: now, Volume: v, Delay: settings.DeletionDelay(pv, nil, now)}
+	judge := func(pv, twin *corev1.PersistentVolume) (deleteguard.Action, string) {
+		factsOf := func(pv *corev1.PersistentVolume) deleteguard.PVFacts {
+			v := deleteguard.VolumeOf(settings, pv, pv.Spec.CSI.VolumeHandle, nil, now)
+			return deleteguard.PVFacts{Settings: settings, Now: now, Volume: v, Delay: settings.DeletionDelay(pv, nil, now)}
 		}
 		f := factsOf(pv)
 		if other := factsOf(twin); f.Volume.SharesData(other.Volume) {
-			f.Twins = []*guard.Twin{guard.NewTwin(other)}
+			f.Twins = []*deleteguard.Twin{deleteguard.NewTwin(other)}
 		}
-		v := guard.Judge(f)
+		v := deleteguard.Judge(f)
 		return v.Action, v.Guard.Type
 	}
 	trimmed := func(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
@@ -47,7 +47,7 @@ func TestGuardsJudgeWholeAndTrimmedObjectsAlike(t *testing.T) {
 			pv.Spec.CSI.VolumeAttributes, pv.Status.LastPhaseTransitionTime = attributes, &metav1.Time{Time: now.Add(-time.Minute)}
 			return pv
 		}
-		for _, key := range guard.Annotations() {
+		for _, key := range deleteguard.Annotations() {
 			for _, value := range []string{"true", "1h", "fs-1:/dir"} {
 				annotated, bound := released("a"), released("b")
 				annotated.Annotations[key], bound.Annotations[key], bound.Status.Phase = value, value, corev1.VolumeBound
@@ -61,7 +61,7 @@ func TestGuardsJudgeWholeAndTrimmedObjectsAlike(t *testing.T) {
 			}
 		}
 	}
-	for _, kind := range []string{guard.DriverMatches, "DeleteDelayOver", "DirectoryUnshared", "NoDoubtfulTwin"} {
+	for _, kind := range []string{deleteguard.DriverMatches, "DeleteDelayOver", "DirectoryUnshared", "NoDoubtfulTwin"} {
 		if !objected[kind] {
 			t.Errorf("guard %s has never objected", kind)
 		}

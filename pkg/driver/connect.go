@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/host"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/process"
 )
 
 // probeInterval is the interval of Probe calls while the driver is not ready.
@@ -52,7 +52,7 @@ func Connect(ctx context.Context, cfg Config) (*Driver, error) {
 
 // dialUnix connects to the driver's socket, or to the simulated driver that a test has put in ctx.
 func dialUnix(ctx context.Context, path string) (net.Conn, error) {
-	if simulation := host.Simulated(ctx); simulation != nil {
+	if simulation := process.Simulated(ctx); simulation != nil {
 		return simulation.DialDriver(ctx)
 	}
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)

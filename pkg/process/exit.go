@@ -9,7 +9,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/text"
 )
 
 // ErrSignal is the cause of a context that a signal has ended. It is not a failure.

@@ -8,13 +8,13 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/secret"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // The check and set functions below are the steps that build the CreateVolume request for a claim.

@@ -8,11 +8,11 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 )
 
 // DeletionDelay is the period for which the volume of a released PersistentVolume is kept, so that

@@ -10,12 +10,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/secret"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // DeletionFacts are the read-only objects that the deletion of a PersistentVolume depends on.

@@ -27,4 +27,7 @@
 // deletion.go builds the DeleteVolume request, and delay.go determines the delete delay. Package
 // internal/guard decides whether a volume may be deleted. settings.go has the options, and events.go,
 // report.go and reason.go have what users are told.
+//
+// intree.go decides whether an in-tree volume belongs to another node,
+// and notice.go formats and parses the messages that the kubectl plugin must recognize.
 package provisioning

@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/remedy"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // Event is a Kubernetes event to record on a claim or a PersistentVolume. Type and Reason are part

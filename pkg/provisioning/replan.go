@@ -14,9 +14,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // topologyState says whether the preferred topology of an earlier CreateVolume call still applies.
@@ -101,7 +101,7 @@ func isOutdated(recorded *Plan, current *csi.TopologyRequirement) bool {
 
 // isLocal reports whether the request is for storage that is on the selected node itself.
 func (p *Plan) isLocal() bool {
-	return nodelocal.IsSegmentOf(p.FirstTopology(), p.SelectedNode)
+	return volume.IsSegmentOfNode(p.FirstTopology(), p.SelectedNode)
 }
 
 // ClassChanged reports whether the content of the class is known to have changed since the plan was

@@ -6,7 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // ReportReason says why an administrator is asked to look for a volume in the storage system. The

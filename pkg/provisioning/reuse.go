@@ -1,6 +1,6 @@
 package provisioning
 
-import "github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
+import "github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 
 // ReusingParameter returns the name of a parameter that is known to let a driver return existing
 // storage from CreateVolume, or "" if there is none. Deleting such a "new" volume can erase older

@@ -7,10 +7,9 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/intree"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // Instance describes this sidecar process, in order to distinguish its PersistentVolumes from those
@@ -30,7 +29,7 @@ func (i Instance) handleOf(pv *corev1.PersistentVolume) string {
 }
 
 func (i Instance) onOtherNode(pv *corev1.PersistentVolume) bool {
-	return intree.OnOtherNode(i.Settings, i.Translator, pv, i.Node, i.Topology)
+	return OnOtherNodeOnceTranslated(i.Settings, i.Translator, pv, i.Node, i.Topology)
 }
 
 // Owns reports whether pv, which may be nil, has a volume of this driver that isn't on another node.

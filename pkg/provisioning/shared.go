@@ -8,9 +8,9 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // BackingVolume describes a volume of the driver, in enough detail to tell whether it shares its data with
@@ -90,5 +90,5 @@ func (s Settings) OnOtherNode(pv *corev1.PersistentVolume, node string, nodeTopo
 
 // MadeOn reports whether the sidecar on the given node provisioned pv.
 func (s Settings) MadeOn(pv *corev1.PersistentVolume, node string) bool {
-	return node != "" && nodelocal.ProvisionedOn(pv, s.Driver) == node
+	return node != "" && volume.ProvisionedOn(pv, s.Driver) == node
 }

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/secret"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
 )
 
 // An operation consists of all CreateVolume calls for one claim, and is recorded in a Lease. It is

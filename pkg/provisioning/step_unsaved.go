@@ -6,7 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
 )
 
 // stepUnsaved handles an input after the driver has created a volume, until its PersistentVolume is

@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 // ClassName returns the name of the claim's StorageClass, or "" if it has none. The beta annotation

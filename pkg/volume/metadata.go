@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/validate/content"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 // ClaimKeys selects the annotations and labels of a PersistentVolumeClaim that are passed to the

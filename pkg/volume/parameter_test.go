@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/secret"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
 )
 
 func TestParameters(t *testing.T) {

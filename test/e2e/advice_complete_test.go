@@ -28,7 +28,7 @@ func TestEveryCommandOfTheProgramHasAdvice(t *testing.T) {
 	}
 
 	spelled := sets.New[string]()
-	for _, path := range must[[]string](t)(filepath.Glob(deploy.Path(t, "..", "pkg", "internal", "remedy", "*.go"))) {
+	for _, path := range must[[]string](t)(filepath.Glob(deploy.Path(t, "..", "pkg", "volume", "remedy", "*.go"))) {
 		if strings.HasSuffix(path, "_test.go") {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
@@ -229,7 +229,7 @@ func TestCommandsAgreeOnWorkloadsWithoutElection(t *testing.T) {
 		d := diagnose(t, s.Cluster)
 		expect(t, len(d.contradictions()) == 0, "no contradiction", d.contradictions())
 		checked := d.checks[s.Namespace+"/crashed"]
-		expect(t, checked.Driver == driver && checked.says(preflight.Failed, "the sidecar is down"), "check to see the crash, with driver "+driver, checked)
+		expect(t, checked.Driver == driver && checked.says(check.Failed, "the sidecar is down"), "check to see the crash, with driver "+driver, checked)
 		for _, args := range [][]string{nil, {"--driver=" + s.Driver.Name()}} {
 			code, output := s.admin("status", args...)
 			expect(t, code == 1 && strings.HasPrefix(output, "Stuck: 1 sidecar.") && strings.Contains(output, "CrashLoopBackOff") &&

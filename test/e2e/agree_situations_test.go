@@ -13,8 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
@@ -119,7 +119,7 @@ var situations = []struct {
 		return func(t *testing.T, d *diagnosis) {
 			expect(t, strings.Contains(d.driver(denied.Driver.Name()).Next, "check -n "+denied.Namespace), "check as the next command", d.driver(denied.Driver.Name()))
 			expect(t, denied.checked(d).Driver == denied.Driver.Name() && denied.checked(d).code == 1, "check to find the driver, and to fail", denied.checked(d))
-			expect(t, dead.checked(d).Driver == dead.Driver.Name() && dead.checked(d).says(preflight.Failed, "the driver is down"), "check to find the driver, and that it is down", dead.checked(d))
+			expect(t, dead.checked(d).Driver == dead.Driver.Name() && dead.checked(d).says(check.Failed, "the driver is down"), "check to find the driver, and that it is down", dead.checked(d))
 		}
 	}},
 	{name: "the sidecar has workers for claims, but none for deletions", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -237,7 +237,7 @@ var situations = []struct {
 			expect(t, !slices.ContainsFunc(d.status.Drivers, func(d diagnosedDriver) bool { return d.Name == "" }), "no entry without a driver", d.table)
 			expect(t, len(d.driver(alone.Driver.Name()).Sidecar.Workloads) == 1, "the one workload", d.driver(alone.Driver.Name()))
 			expect(t, !strings.Contains(fmt.Sprint(d.object("anonymous")), "pod 1796"), "no pod with the holder's name", d.object("anonymous"))
-			expect(t, pair.checked(d).says(preflight.Unknown, "--driver=first.csi.example.com or --driver="+second), "both drivers to choose from", pair.checked(d))
+			expect(t, pair.checked(d).says(check.Unknown, "--driver=first.csi.example.com or --driver="+second), "both drivers to choose from", pair.checked(d))
 			expect(t, strings.Contains(d.table, "--driver="+second), "--driver in status", d.table)
 		}
 	}},
@@ -265,7 +265,7 @@ var situations = []struct {
 		return func(t *testing.T, d *diagnosis) {
 			const warning = "the delete delay of StorageClass careful has no effect"
 			expect(t, strings.Contains(fmt.Sprint(d.driver(in.Driver.Name()).Warnings), warning), "a warning of status about the delay", d.driver(in.Driver.Name()))
-			expect(t, in.checked(d).says(preflight.Warning, warning) && strings.Contains(in.checked(d).CrashSafe.Reason, "external-provisioner"), "the same warning of check", in.checked(d))
+			expect(t, in.checked(d).says(check.Warning, warning) && strings.Contains(in.checked(d).CrashSafe.Reason, "external-provisioner"), "the same warning of check", in.checked(d))
 		}
 	}},
 	{name: "external-provisioner still leads the driver in another namespace", arrange: func(m *mixedCluster) func(*testing.T, *diagnosis) {
@@ -280,7 +280,7 @@ var situations = []struct {
 			expect(t, status.Reason == "TwoLeaders" && status.CrashSafe == "no", "a fault, although our lease is the newer one", status)
 			for _, in := range []*installed{ours, old} {
 				expect(t, strings.Contains(status.Cause, "Deployment "+in.Namespace+"/controller"), "both workloads in the cause", status)
-				expect(t, in.checked(d).says(preflight.Failed, status.Cause), "the same fault in check", in.checked(d))
+				expect(t, in.checked(d).says(check.Failed, status.Cause), "the same fault in check", in.checked(d))
 			}
 		}
 	}},
@@ -308,8 +308,8 @@ var situations = []struct {
 		m.lead(driver, pod.Name+"_0123456789abcdef", 0)
 		return func(t *testing.T, d *diagnosis) {
 			checked := d.checks[m.Namespace+"/unsuited"]
-			expect(t, checked.says(preflight.Warning, "only the first 24 characters"), "a warning about the template", checked)
-			expect(t, checked.says(preflight.Warning, "by-claim has a delete delay") && !checked.says(preflight.Warning, "by-volume"), "a warning only for the class with a directory for each claim", checked)
+			expect(t, checked.says(check.Warning, "only the first 24 characters"), "a warning about the template", checked)
+			expect(t, checked.says(check.Warning, "by-claim has a delete delay") && !checked.says(check.Warning, "by-volume"), "a warning only for the class with a directory for each claim", checked)
 		}
 	}},
 }

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
@@ -91,13 +91,13 @@ var needsAttention = regexp.MustCompile(`^\S+ \S+ is (blocked|failing):`)
 func (o explainedObject) isStuck() bool { return needsAttention.MatchString(o.Summary) }
 
 type checkedWorkload struct {
-	preflight.Report
+	check.Report
 	code int
 }
 
 // says reports whether a check with that result has the text.
-func (c checkedWorkload) says(result preflight.Result, text string) bool {
-	return slices.ContainsFunc(c.Checks, func(finding preflight.Check) bool {
+func (c checkedWorkload) says(result check.Result, text string) bool {
+	return slices.ContainsFunc(c.Checks, func(finding check.Check) bool {
 		return finding.Result == result && strings.Contains(finding.Message, text)
 	})
 }
@@ -158,7 +158,7 @@ func (d *diagnosis) contradictions() (all []string) {
 		for _, w := range driver.Sidecar.Workloads {
 			checked, down := d.checks[w.Namespace+"/"+w.Name], driver.Sidecar.State == "down" || w.State == "down"
 			unless(checked.Driver == driver.Name, "%v: status finds driver %q, check %q", w, driver.Name, checked.Driver)
-			unless(down == (checked.Works.Verdict == preflight.No) && down == (checked.code == 1),
+			unless(down == (checked.Works.Verdict == check.No) && down == (checked.code == 1),
 				"%v: status says %s, check %s with exit code %d", w, driver.Sidecar.State, checked.Works, checked.code)
 		}
 		open := 0

@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
@@ -42,7 +42,7 @@ func TestCheckNamesTwoLeaders(t *testing.T) {
 		},
 	})
 	for _, command := range []string{checkCommand, checkCommand + " --serving", strings.Replace(checkCommand, s.Namespace, old.Namespace, 1)} {
-		output := oneLine(ws.Check(command, preflight.No, preflight.No))
+		output := oneLine(ws.Check(command, check.No, check.No))
 		wantOutput(t, output, "Deployment "+s.Namespace+"/csi-provisioner holds")
 		wantOutput(t, output, "Deployment "+old.Namespace+"/csi-provisioner (external-provisioner) holds")
 	}
@@ -66,11 +66,11 @@ func TestCheckBeforeTheFirstClass(t *testing.T) {
 					}
 				},
 			}.startLeader(t)
-			var report preflight.Report
+			var report check.Report
 			if err := json.Unmarshal([]byte(ws.Run(checkCommand+" -o json")), &report); err != nil {
 				t.Fatal(err)
 			}
-			if want := map[bool]string{true: s.Driver.Name()}[named]; report.Driver != want || report.Works.Verdict != preflight.Undecided {
+			if want := map[bool]string{true: s.Driver.Name()}[named]; report.Driver != want || report.Works.Verdict != check.Undecided {
 				t.Errorf("driver %q and %v, want driver %q and Unknown", report.Driver, report.Works, want)
 			}
 			if _, status := ws.Try("kubectl csi_provisioner status"); strings.Contains(status, "Driver "+s.leaderLeaseName()) {

@@ -12,8 +12,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -28,7 +28,7 @@ func claimFails(cause string) func(*environment) {
 // obstacleCases have all rights, and a fault in a class, the nodes or the pod spec.
 func obstacleCases() map[string]workloadCase {
 	const (
-		yes, no, unknown = preflight.Yes, preflight.No, preflight.Undecided
+		yes, no, unknown = check.Yes, check.No, check.Undecided
 		topology         = "CREATE_DELETE_VOLUME,VOLUME_ACCESSIBILITY_CONSTRAINTS"
 		ownPort          = " --http-endpoint=:8080"
 	)
@@ -91,7 +91,7 @@ func obstacleCases() map[string]workloadCase {
 			prepare: func(s *environment) {
 				s.Class(s.t, fixture.Class("c").Parameter(wellknown.ParamSecretName, "gone").Parameter(wellknown.ParamSecretNamespace, s.Namespace))
 			},
-			works: preflight.Partly, crashSafe: yes, says: "/gone does not exist",
+			works: check.Partly, crashSafe: yes, says: "/gone does not exist",
 			fails: func(s *environment) { s.mustFail("data", fixture.Claim("data").Class("c-"+s.Namespace), "gone") },
 		},
 		"the scheduler waits for capacity": {
@@ -154,24 +154,24 @@ func TestCheckFollowsThePods(t *testing.T) {
 	cluster.Long(t, "many commands and restarts")
 	s, ws, command, template := workloadCase{}.install(t)
 	s.Claim(t, fixture.Claim("data").Class(s.defaultClass()))
-	waits := func(works preflight.Verdict, says string) {
+	waits := func(works check.Verdict, says string) {
 		t.Helper()
-		wantOutput(t, ws.Check(command, works, preflight.Yes), says)
+		wantOutput(t, ws.Check(command, works, check.Yes), says)
 		if calls := s.Driver.Calls("CreateVolume"); len(calls) > 0 {
 			t.Fatalf("the sidecar works: %v", calls)
 		}
 	}
 	scale := "kubectl scale deploy/csi-provisioner -n " + s.Namespace + " --replicas="
 	ws.Run(scale + "0")
-	waits(preflight.No, "has zero replicas")
+	waits(check.No, "has zero replicas")
 	ws.Run(scale + "1")
-	waits(preflight.No, "has no pod")
+	waits(check.No, "has no pod")
 	pod := s.createPodOf(s.Namespace, template)
-	waits(preflight.No, "is not scheduled: Pending")
+	waits(check.No, "is not scheduled: Pending")
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.State.Waiting = &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff"}
 	})
-	waits(preflight.No, "is not running (ImagePullBackOff)")
+	waits(check.No, "is not running (ImagePullBackOff)")
 
 	// Without a readiness probe, a kubelet reports the sidecar as ready while it waits for its driver.
 	silent, answer := memdriver.Block("Probe")
@@ -182,19 +182,19 @@ func TestCheckFollowsThePods(t *testing.T) {
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.Ready, status.State = status.Name != "driver", runs.State
 	})
-	waits(preflight.No, "the driver may be down: container driver of pod")
+	waits(check.No, "the driver may be down: container driver of pod")
 	s.reportContainers(pod, func(status *corev1.ContainerStatus) {
 		status.Ready = true
 		status.State.Running = &corev1.ContainerStateRunning{StartedAt: metav1.NewTime(time.Now().Add(-time.Hour))}
 	})
-	waits(preflight.No, "nobody holds the leader lease")
+	waits(check.No, "nobody holds the leader lease")
 
 	answer()
 	s.Bound(t, "data")
-	ws.Check(command, preflight.Yes, preflight.Yes)
+	ws.Check(command, check.Yes, check.Yes)
 
 	ws.Run("kubectl delete storageclass " + s.defaultClass())
-	wantOutput(t, ws.Check(command+" --driver="+s.Driver.Name(), preflight.Undecided, preflight.Yes), "no StorageClass has the provisioner")
+	wantOutput(t, ws.Check(command+" --driver="+s.Driver.Name(), check.Undecided, check.Yes), "no StorageClass has the provisioner")
 }
 
 func TestCheckNamesCapabilitiesOfOtherVersions(t *testing.T) {
@@ -202,6 +202,6 @@ func TestCheckNamesCapabilitiesOfOtherVersions(t *testing.T) {
 	capabilities := []csi.ControllerServiceCapability_RPC_Type{memdriver.CreateDelete, 11, 42}
 	s, o := newExplainEnvironment(t, explainCase{driver: memdriver.Config{Capabilities: capabilities}})
 	_, report := runCheck(t, o, "--csi-address="+s.Driver.Socket())
-	wantCheck(t, report, preflight.OK, "Driver", "VOLUME_CONDITION")
-	wantCheck(t, report, preflight.OK, "Driver", "unknown controller capability 42")
+	wantCheck(t, report, check.OK, "Driver", "VOLUME_CONDITION")
+	wantCheck(t, report, check.OK, "Driver", "unknown controller capability 42")
 }

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -19,15 +19,15 @@ func TestCheckWithTheExplainRole(t *testing.T) {
 		withSecret bool
 	}{
 		"all rights": {workloadCase: workloadCase{
-			manifest: "statefulset.yaml", works: preflight.Yes, crashSafe: preflight.Undecided,
+			manifest: "statefulset.yaml", works: check.Yes, crashSafe: check.Undecided,
 			says: "in a dry run: that requires permission to impersonate",
 		}},
 		"no Leases": {workloadCase: workloadCase{
 			manifest: "statefulset.yaml", denied: []string{"leases"},
-			works: preflight.Yes, crashSafe: preflight.No, says: "update leases",
+			works: check.Yes, crashSafe: check.No, says: "update leases",
 		}},
 		"a class with a Secret": {withSecret: true, workloadCase: workloadCase{
-			manifest: "statefulset.yaml", works: preflight.Undecided, crashSafe: preflight.Undecided,
+			manifest: "statefulset.yaml", works: check.Undecided, crashSafe: check.Undecided,
 			says: "/missing cannot be read: that requires permission to impersonate",
 		}},
 	} {

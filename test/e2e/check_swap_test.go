@@ -7,8 +7,8 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -27,7 +27,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 	pod := s.createReadyPodOf(s.Namespace, template)
 	ws.Run(checkCommand + " --print-role | kubectl apply -f -")
 	waitForRights(t, s.World, "limited", shippedRights(t, "../swap/rbac.yaml"))
-	before := ws.Check(checkCommand, preflight.Partly, preflight.Yes)
+	before := ws.Check(checkCommand, check.Partly, check.Yes)
 	wantOutput(t, before, "\n  kubectl csi-provisioner check deployment/csi-provisioner -n "+s.Namespace+" --print-rights\n")
 	wantOutput(t, before, "\n  kubectl csi-provisioner status\n")
 	wantOutput(t, before, "might not be enforced")
@@ -59,7 +59,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 		t.Errorf("the driver has %v, want one volume for both claims", volumes)
 	}
 	s.Claim(t, fixture.Claim("mistaken").Class(s.className).Annotation(wellknown.AnnDeleteDelay, "30d"))
-	after := ws.Check(checkCommand, preflight.Yes, preflight.Yes)
+	after := ws.Check(checkCommand, check.Yes, check.Yes)
 	wantOutput(t, after, "kept for 72h; rebinds")
 	wantOutput(t, after, "PVC "+s.Namespace+"/mistaken: annotation")
 	if strings.Contains(after, "--print-r") || strings.Contains(after, "might not be enforced") {
@@ -71,7 +71,7 @@ func TestPrintedRightsAreEnoughToRebind(t *testing.T) {
 func TestCheckRightAfterASwap(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it lets --wait expire")
-	for works, announcesTopology := range map[preflight.Verdict]bool{preflight.Yes: false, preflight.Undecided: true} {
+	for works, announcesTopology := range map[check.Verdict]bool{check.Yes: false, check.Undecided: true} {
 		t.Run(string(works), func(t *testing.T) {
 			t.Parallel()
 			s, ws, checkCommand, template := workloadCase{
@@ -83,7 +83,7 @@ func TestCheckRightAfterASwap(t *testing.T) {
 				t.Errorf("exit code %d without a sidecar, want 1", code)
 			}
 			s.sidecar = sidecar.Start(t, s.containerOptions(pod, 0))
-			ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --until-yes"), works, preflight.Yes)
+			ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --until-yes"), works, check.Yes)
 		})
 	}
 }
@@ -94,5 +94,5 @@ func TestFlagIsAddedWithoutAValueOfTheChart(t *testing.T) {
 	s.createReadyPodOf(s.Namespace, template)
 	ws.Values["INDEX"], ws.Values["FLAG"] = "0", "--operation-leases=false"
 	ws.Run(ws.Command("reference/swap.md", "kubectl patch deploy/"))
-	ws.Check(checkCommand, preflight.Yes, preflight.No)
+	ws.Check(checkCommand, check.Yes, check.No)
 }

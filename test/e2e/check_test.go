@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -13,7 +13,7 @@ import (
 )
 
 // runCheck runs the check command with the sidecar's arguments and rights.
-func runCheck(t *testing.T, o sidecar.Options, args ...string) (code int, report preflight.Report) {
+func runCheck(t *testing.T, o sidecar.Options, args ...string) (code int, report check.Report) {
 	t.Helper()
 	code, stdout, stderr := runCommand(t, o, "check", append(args, "-o", "json")...)
 	if err := json.Unmarshal([]byte(stdout), &report); err != nil {
@@ -23,7 +23,7 @@ func runCheck(t *testing.T, o sidecar.Options, args ...string) (code int, report
 }
 
 // wantCheck fails the test unless the report has a check of that type with this result and a message that contains message.
-func wantCheck(t *testing.T, report preflight.Report, result preflight.Result, kind, message string) {
+func wantCheck(t *testing.T, report check.Report, result check.Result, kind, message string) {
 	t.Helper()
 	for _, finding := range report.Checks {
 		if finding.Type == kind && finding.Result == result && strings.Contains(finding.Message, message) {
@@ -41,14 +41,14 @@ func TestCheckPasses(t *testing.T) {
 	if code != 0 || !report.Ready || report.Driver != s.Driver.Name() {
 		t.Errorf("exit code %d, %+v", code, report)
 	}
-	wantCheck(t, report, preflight.OK, "Driver", "CREATE_DELETE_VOLUME")
-	wantCheck(t, report, preflight.OK, "Rights", "ClusterRole of rbac-base.yaml: granted")
+	wantCheck(t, report, check.OK, "Driver", "CREATE_DELETE_VOLUME")
+	wantCheck(t, report, check.OK, "Rights", "ClusterRole of rbac-base.yaml: granted")
 	if s.Cluster.Has(cluster.AttributesClasses) {
-		wantCheck(t, report, preflight.OK, "CustomResources", "")
+		wantCheck(t, report, check.OK, "CustomResources", "")
 	} else {
-		wantCheck(t, report, preflight.Warning, "CustomResources", "VolumeAttributesClass")
+		wantCheck(t, report, check.Warning, "CustomResources", "VolumeAttributesClass")
 	}
-	wantCheck(t, report, preflight.OK, "LeaderLease", "is not held")
+	wantCheck(t, report, check.OK, "LeaderLease", "is not held")
 	if code, stdout, stderr := runCommand(t, o, "check", "--csi-address="+s.Driver.Socket(), "-o", "wide"); code != 0 || !strings.HasPrefix(stdout, "RESULT") || stderr != "" {
 		t.Errorf("exit code %d, table %s%s", code, stdout, stderr)
 	}
@@ -69,8 +69,8 @@ func TestCheckReportsFailures(t *testing.T) {
 	if code != 1 || report.Ready {
 		t.Errorf("exit code %d, %+v", code, report)
 	}
-	wantCheck(t, report, preflight.Failed, "Arguments", "NAMESPACE")
-	wantCheck(t, report, preflight.Failed, "LeaderLease", "add --leader-election")
+	wantCheck(t, report, check.Failed, "Arguments", "NAMESPACE")
+	wantCheck(t, report, check.Failed, "LeaderLease", "add --leader-election")
 
 	readOnly, _ := shippedRights(t, explainRights).without(func(r deploy.Right) bool { return r.Resource == "leases" })
 	o.Kubeconfig = createLimitedAccount(t, s.World, readOnly)
@@ -78,28 +78,28 @@ func TestCheckReportsFailures(t *testing.T) {
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantCheck(t, report, preflight.Failed, "Rights", "to create persistentvolumes")
-	wantCheck(t, report, preflight.Failed, "Rights", "to delete persistentvolumes")
-	wantCheck(t, report, preflight.Warning, "Rights", "to patch persistentvolumes")
-	wantCheck(t, report, preflight.Unknown, "LeaderLease", "forbidden")
+	wantCheck(t, report, check.Failed, "Rights", "to create persistentvolumes")
+	wantCheck(t, report, check.Failed, "Rights", "to delete persistentvolumes")
+	wantCheck(t, report, check.Warning, "Rights", "to patch persistentvolumes")
+	wantCheck(t, report, check.Unknown, "LeaderLease", "forbidden")
 
 	s.Driver.Stop()
 	code, report = runCheck(t, o, socket)
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	wantCheck(t, report, preflight.Failed, "Driver", "--driver and --capabilities")
+	wantCheck(t, report, check.Failed, "Driver", "--driver and --capabilities")
 	_, report = runCheck(t, o, "--driver="+s.Driver.Name(), "--capabilities=CREATE_DELETE_VOLUME")
-	wantCheck(t, report, preflight.OK, "Driver", s.Driver.Name())
+	wantCheck(t, report, check.OK, "Driver", s.Driver.Name())
 }
 
 // Without workers for claims, or for PersistentVolumes, the sidecar starts and does not do its work.
 func TestCheckNeedsWorkers(t *testing.T) {
 	t.Parallel()
 	s, o := newExplainEnvironment(t, explainCase{})
-	for threads, want := range map[string]preflight.Verdict{
-		"": preflight.No, "--create-threads=1": preflight.No, "--delete-threads=1": preflight.No,
-		"--create-threads=1 --delete-threads=1": preflight.Yes,
+	for threads, want := range map[string]check.Verdict{
+		"": check.No, "--create-threads=1": check.No, "--delete-threads=1": check.No,
+		"--create-threads=1 --delete-threads=1": check.Yes,
 	} {
 		s.defaultClass()
 		_, report := runCheck(t, o, append(strings.Fields(threads), "--csi-address="+s.Driver.Socket(), "--worker-threads=0")...)

@@ -19,7 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
@@ -52,7 +52,7 @@ type workloadCase struct {
 	// capabilities are given to check, with the name of the driver.
 	capabilities string
 
-	works, crashSafe preflight.Verdict
+	works, crashSafe check.Verdict
 	says             string
 	// fails shows what does not work in the sidecar.
 	fails func(*environment)
@@ -61,7 +61,7 @@ type workloadCase struct {
 func sidecarLogs(text string) func(*environment) { return func(s *environment) { s.waitForLog(text) } }
 
 func workloadCases() map[string]workloadCase {
-	const yes, partly, no = preflight.Yes, preflight.Partly, preflight.No
+	const yes, partly, no = check.Yes, check.Partly, check.No
 	nowhere := []string{"--leader-election-namespace=$(LEASES)"}
 	leases := []corev1.EnvVar{{Name: "LEASES", Value: "nowhere"}}
 	return map[string]workloadCase{
@@ -94,7 +94,7 @@ func workloadCases() map[string]workloadCase {
 		},
 		"no right on attachments, and the driver may need it": {
 			denied: []string{"volumeattachments"}, driver: memdriver.Config{Capabilities: memdriver.AllCapabilities()},
-			works: preflight.Undecided, crashSafe: yes, says: "if the driver has PUBLISH_UNPUBLISH_VOLUME",
+			works: check.Undecided, crashSafe: yes, says: "if the driver has PUBLISH_UNPUBLISH_VOLUME",
 			fails: func(s *environment) {
 				s.waitForLog("volumeattachments.storage.k8s.io is forbidden")
 				staysUnready(s)
@@ -168,7 +168,7 @@ func workloadCases() map[string]workloadCase {
 			works: no, crashSafe: yes, says: "variable NAMESPACE", fails: exitsWithError,
 		},
 		"a flag of an old release": {
-			args: []string{"--enable-leader-election"}, works: no, crashSafe: preflight.Undecided, says: "use --leader-election",
+			args: []string{"--enable-leader-election"}, works: no, crashSafe: check.Undecided, says: "use --leader-election",
 			fails: sidecarLogs("unknown flag"),
 		},
 	}
@@ -198,15 +198,15 @@ func TestCheckPredictsTheSidecar(t *testing.T) {
 				t.Errorf("check has created Leases: %v, %v", leases, err)
 			}
 
-			serves := tc.works == preflight.Yes || tc.works == preflight.Partly
+			serves := tc.works == check.Yes || tc.works == check.Partly
 			if !serves {
 				s.Claim(t, fixture.Claim("waiting").Class(s.defaultClass()))
 			}
 			s.sidecar = sidecar.Start(t, o)
 			if serves {
-				s.mustServe(tc.crashSafe == preflight.Yes)
+				s.mustServe(tc.crashSafe == check.Yes)
 			}
-			if tc.works != preflight.Yes {
+			if tc.works != check.Yes {
 				tc.fails(s)
 			}
 			if calls := s.Driver.Calls("CreateVolume"); !serves && len(calls) > 0 {
@@ -225,14 +225,14 @@ func TestCheckReadsPastAWrapper(t *testing.T) {
 		c.Args = append([]string{"--unknown-to-the-sidecar", "/csi-provisioner"}, c.Args...)
 	}}.install(t)
 	s.createReadyPodOf(s.Namespace, template)
-	wantOutput(t, ws.Check(command, preflight.Yes, preflight.No), "--operation-leases=false")
+	wantOutput(t, ws.Check(command, check.Yes, check.No), "--operation-leases=false")
 }
 
 // What check cannot see is unknown, until a flag tells it.
 func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it runs the command many times")
-	const yes, unknown = preflight.Yes, preflight.Undecided
+	const yes, unknown = check.Yes, check.Undecided
 	key := &corev1.SecretKeySelector{Name: "hidden", Key: "key"}
 	s, ws, command, template := workloadCase{
 		manifest: "deployment-capacity.yaml", args: []string{"--timeout=$(TIMEOUT)"},
@@ -243,7 +243,7 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	ws.Check(command, unknown, unknown)
 	command += " --timeout=1m"
 	ws.Check(command, yes, yes)
-	ws.Check(command+" --capacity-ownerref-level=3", preflight.No, yes)
+	ws.Check(command+" --capacity-ownerref-level=3", check.No, yes)
 
 	// Without a workload, the namespace is that of the service account.
 	ws.Values["NAME"] = "limited"

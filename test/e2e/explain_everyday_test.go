@@ -82,7 +82,7 @@ func (e *everyday) expectStatus(code int, pattern string) {
 	statusShows(e.t, e.ws, " -n "+e.Namespace, code, pattern)
 }
 
-// The cases with fixed objects are in pkg/explain. Here, Kubernetes writes the conditions and events.
+// The cases with fixed objects are in pkg/plugin/commands/explain. Here, Kubernetes writes the conditions and events.
 func TestEverydayTroubles(t *testing.T) {
 	t.Parallel()
 	cluster.Long(t, "it starts its own control plane")

@@ -6,7 +6,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -41,7 +41,7 @@ func TestMissingLeaseNamespace(t *testing.T) {
 			wantOutput(t, metrics, `controller_operations_unprotected_total{reason="denied"} 2`)
 			wantOutput(t, metrics, "controller_operation_leases_enabled 0")
 			_, report := runCheck(t, o, "--csi-address="+w.Driver.Socket())
-			wantCheck(t, report, preflight.Warning, "OperationLeases", "namespace only-in-the-host does not exist")
+			wantCheck(t, report, check.Warning, "OperationLeases", "namespace only-in-the-host does not exist")
 
 			stopCleanly(t, s)
 			if lines := strings.Count(s.Log(), "Operations cannot be recorded"); lines != 1 {

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -109,7 +109,7 @@ func TestInstallTwoDrivers(t *testing.T) {
 	running := sidecar.Start(t, first.containerOptions(first.createReadyPodOf(name, first.deploymentTemplate(name, name)), 0))
 	first.mustServe(true)
 	first.mustProvision("shows-that-no-topology-is-needed")
-	output := ws.Check(ws.Command(page, "kubectl csi-provisioner check")+" -o wide", preflight.Yes, preflight.Yes)
+	output := ws.Check(ws.Command(page, "kubectl csi-provisioner check")+" -o wide", check.Yes, check.Yes)
 	if !strings.Contains(output, first.Driver.Name()+", because its pods hold") || strings.Contains(output, "not allowed to") {
 		t.Error("want the driver of the leader lease, and no missing right")
 	}

@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
@@ -45,7 +45,7 @@ func TestContainersOfTheReadme(t *testing.T) {
 				return strings.Replace(ws.Command(readmePage, "kubectl csi-provisioner check "+pattern), "deploy/", tc.kind, 1)
 			}
 			pod := s.createReadyPodOf(s.Namespace, template)
-			ws.Check(step("deploy/"), preflight.Yes, preflight.Yes)
+			ws.Check(step("deploy/"), check.Yes, check.Yes)
 			ws.Run(step(".* --print-rights"))
 
 			o := s.containerOptions(pod, 0)

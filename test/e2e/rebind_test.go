@@ -11,8 +11,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -305,7 +305,7 @@ func TestRebindWithoutARight(t *testing.T) {
 			s.Claim(t, fixture.Claim("data").Class(class))
 			s.waitForFailure("data", data.pv.Name, tc.verb+" "+tc.resource, "rebind=false")
 			_, report := runCheck(t, o, "--csi-address="+o.Socket)
-			wantCheck(t, report, preflight.Failed, "Rights", "recreated PVCs of StorageClass "+class+" stay Pending")
+			wantCheck(t, report, check.Failed, "Rights", "recreated PVCs of StorageClass "+class+" stay Pending")
 
 			s.setRebindOfClaim("false")
 			own := s.wantNewVolume()

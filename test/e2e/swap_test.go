@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"sigs.k8s.io/yaml"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -295,16 +295,16 @@ func swapImage(t *testing.T, install, swap func(*manual.Workstation), restore st
 	waitForRights(t, s.World, name, rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 	before := s.deploymentTemplate(s.Namespace, name)
 	s.createReadyPodOf(s.Namespace, before)
-	if strings.Contains(ws.Check(checkCommand, preflight.Yes, preflight.No), "/readyz") {
+	if strings.Contains(ws.Check(checkCommand, check.Yes, check.No), "/readyz") {
 		t.Error("check advises a path that external-provisioner does not serve")
 	}
-	ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --http-endpoint"), preflight.Yes, preflight.No)
+	ws.Check(ws.Command(migrationPage, "kubectl csi-provisioner check .* --http-endpoint"), check.Yes, check.No)
 
 	// These are also the settings of releases in which the port was required.
 	ws.Write("my-driver/settings.yaml", ws.Command(componentPage, "# my-driver/settings.yaml[^`]*")+`  port: "8080"`)
 	swap(ws)
 	waitForRights(t, s.World, name, shippedRights(t, "../swap/rbac.yaml"))
-	ws.Check(checkCommand, preflight.Yes, preflight.Yes)
+	ws.Check(checkCommand, check.Yes, check.Yes)
 	template := s.deploymentTemplate(s.Namespace, name)
 	c := template.Spec.Containers[1]
 	if c.Image != swappedImage || !slices.Equal(scrapedPorts(t, template), []int32{8080}) {

@@ -11,7 +11,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
@@ -61,11 +61,11 @@ func TestSwapByValue(t *testing.T) {
 
 			waitForRights(t, s.World, "csi-controller", rights{cluster: []deploy.Right{{Verb: "create", Resource: "persistentvolumes"}}})
 			k.runUntil(chartImage)
-			works := map[bool]preflight.Verdict{true: preflight.No, false: preflight.Yes}[elects] // The chart has no rights on Leases.
-			wantOutput(t, oneLine(ws.Check(checkCommand, works, preflight.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
+			works := map[bool]check.Verdict{true: check.No, false: check.Yes}[elects] // The chart has no rights on Leases.
+			wantOutput(t, oneLine(ws.Check(checkCommand, works, check.No)), "check deployment/csi-controller -n "+s.Namespace+" --print-rights")
 			ws.Run(ws.Command(migrationPage, "kubectl csi-provisioner check .* --print-rights"))
 			waitForRights(t, s.World, "csi-controller", shippedRights(t, "../swap/rbac.yaml"))
-			if strings.Contains(ws.Check(checkCommand, preflight.Yes, preflight.Yes), "--print-r") {
+			if strings.Contains(ws.Check(checkCommand, check.Yes, check.Yes), "--print-r") {
 				t.Error("check asks for a Role that is there")
 			}
 			mustRefuse("No: external-provisioner serves the driver")
@@ -73,7 +73,7 @@ func TestSwapByValue(t *testing.T) {
 			setTag("missing")
 			k.runUntil(chartImage, "example.com/csi-provisioner:missing")
 			mustRefuse(`No: the rollout of Deployment \S+ is stalled.*ImagePullBackOff`)
-			ws.Check(checkCommand, preflight.Partly, preflight.Yes)
+			ws.Check(checkCommand, check.Partly, check.Yes)
 			wantOutput(t, oneLine(ws.Run("kubectl csi_provisioner status --driver="+s.Driver.Name())), "/csi-controller is stalled")
 
 			setTag("v1.0.0")
@@ -114,10 +114,10 @@ func TestPrintedRoleFollowsTheLeases(t *testing.T) {
 		t.Errorf("the Role is bound to %v", binding.Subjects)
 	}
 	await.Eventually(t, "check finds the sidecar crash-safe", func(context.Context) (bool, error) {
-		var report preflight.Report
+		var report check.Report
 		_, output := ws.Try(checkCommand + " -o json 2>/dev/null")
 		err := json.Unmarshal([]byte(output), &report)
-		return report.CrashSafe.Verdict == preflight.Yes, err
+		return report.CrashSafe.Verdict == check.Yes, err
 	})
 	for _, wrong := range []string{
 		checkCommand + " --print-role --serving", checkCommand + " --print-rights --serving", checkCommand + " --print-rights --print-role", checkCommand + " --until-yes",

@@ -54,7 +54,7 @@ func TestPodStopsWhileUndeleteReadsTheCluster(t *testing.T) {
 
 	// Later runs recognize the write by its entry in managedFields.
 	var want metav1.ManagedFieldsEntry
-	stored := deploy.Path(t, "..", "pkg", "internal", "plugin", "deleted", "testdata", "retain-manager.golden.json")
+	stored := deploy.Path(t, "..", "pkg", "plugin", "commands", "deleted", "testdata", "retain-manager.golden.json")
 	if err := json.Unmarshal(must[[]byte](t)(os.ReadFile(stored)), &want); err != nil {
 		t.Fatal(err)
 	}

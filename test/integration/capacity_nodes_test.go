@@ -10,8 +10,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/topologyinformer"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -27,7 +27,7 @@ func TestCapacityOfDeletedNodes(t *testing.T) {
 		node := s.nodeName(zone)
 		s.createNode(node, s.zone(zone), s.ns)
 		publishers[zone] = s.startPublisherOf(s.ns, memdriver.Config{CapacityBytes: 10 << 30, Topology: s.zone(zone)}, func(cfg *capacity.Config) {
-			cfg.Segments = segments.NewFixed(node, &csi.Topology{Segments: s.zone(zone)})
+			cfg.Segments = topologyinformer.NewFixed(node, &csi.Topology{Segments: s.zone(zone)})
 			cfg.Objects = s.capacityObjects(s.ns, capacity.ManagedBy(node))
 		})
 	}

@@ -18,9 +18,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/topologyinformer"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -106,7 +106,7 @@ func TestCapacityOfSeveralDriversInOneNamespace(t *testing.T) {
 	two := s.startPublisherOf(other, memdriver.Config{CapacityBytes: 20 << 30, Topology: s.zone("a")})
 	s.waitPublished(two, "-other zone=a 20Gi", "zone=a 10Gi")
 	local := s.startPublisherOf(s.ns, memdriver.Config{CapacityBytes: 30 << 30, Topology: s.zone("n")}, func(cfg *capacity.Config) {
-		cfg.Segments = segments.NewFixed("n", &csi.Topology{Segments: s.zone("n")})
+		cfg.Segments = topologyinformer.NewFixed("n", &csi.Topology{Segments: s.zone("n")})
 		cfg.Objects = s.capacityObjects(s.ns, "external-provisioner-n")
 	})
 	before := s.waitPublished(local, "-other zone=a 20Gi", "zone=a 10Gi", "zone=n 30Gi")

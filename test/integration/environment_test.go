@@ -19,11 +19,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/topologyinformer"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -217,13 +217,13 @@ func (s *environment) localTopology(d *driver.Driver, node string) (*kit.Node, l
 	s.Helper()
 	local := d.Identity().Node.GetAccessibleTopology()
 	return &kit.Node{Name: node, Topology: local, Contention: newContention(s.T, 20*time.Millisecond, 60*time.Millisecond), Driver: d, ImmediateBinding: true},
-		segments.NewFixed(node, local)
+		topologyinformer.NewFixed(node, local)
 }
 
 // startIndex runs an index of the topology of all nodes.
-func (s *environment) startIndex() *segments.Index {
+func (s *environment) startIndex() *topologyinformer.Index {
 	s.Helper()
-	index, err := segments.New(segments.Config{Driver: s.ns, Client: s.clients.Core, Metadata: s.clients.Metadata})
+	index, err := topologyinformer.New(topologyinformer.Config{Driver: s.ns, Client: s.clients.Core, Metadata: s.clients.Metadata})
 	if err != nil {
 		s.Fatal(err)
 	}

@@ -19,11 +19,11 @@ import (
 	"k8s.io/client-go/util/workqueue"
 	library "sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
 )
 

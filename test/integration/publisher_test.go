@@ -17,11 +17,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/topologyinformer"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/capacity"
 	"github.com/csi-sidecars/external-provisioner/pkg/driver"
-	"github.com/csi-sidecars/external-provisioner/pkg/segments"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	controlplane "github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -57,7 +57,7 @@ func (s *environment) startPublisherOf(name string, mem memdriver.Config, edit .
 		s.Fatal(err)
 	}
 	s.Cleanup(d.Close)
-	index, err := segments.New(segments.Config{Driver: name, Client: s.clients.Core, Metadata: s.clients.Metadata})
+	index, err := topologyinformer.New(topologyinformer.Config{Driver: name, Client: s.clients.Core, Metadata: s.clients.Metadata})
 	if err != nil {
 		s.Fatal(err)
 	}

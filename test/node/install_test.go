@@ -12,9 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/election"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
@@ -101,8 +101,8 @@ func TestInstallAndDiagnose(t *testing.T) {
 			records, err := operations.Reader{}.ListByLabel(ctx, i.Client.CoordinationV1().Leases(installed), i.Driver.Name())
 			return len(records) == 0, err
 		})
-		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.Yes, preflight.Yes)
-		shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), preflight.Yes, preflight.Yes)
+		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), check.Yes, check.Yes)
+		shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), check.Yes, check.Yes)
 		for _, tc := range []struct{ page, command, want string }{
 			{"reference/commands.md", "kubectl exec .* explain", "/data is not waiting for anything"},
 			{"troubleshooting.md", "kubectl exec .* audit", "1 volume, 1 PersistentVolume,"},
@@ -147,8 +147,8 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 			return err != nil || pod.Status.Phase != corev1.PodRunning || !strings.Contains(string(log), "permission denied")
 		}), err
 	})
-	outside := shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), preflight.No, preflight.Yes)
-	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), preflight.No, preflight.Undecided)
+	outside := shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), check.No, check.Yes)
+	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), check.No, check.Undecided)
 	if !strings.Contains(outside, "is running but not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}

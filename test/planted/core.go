@@ -17,14 +17,14 @@ type coreFault struct {
 const (
 	appControllers = "pkg/app/controllers.go"
 	appElection    = "pkg/app/election.go"
-	caches         = "pkg/internal/caches/caches.go"
+	caches         = "pkg/setup/caches/caches.go"
 	capacityState  = capacity + "/state.go"
 	judge          = guardTable + "/leftover.go"
-	undelete       = "pkg/internal/plugin/deleted"
-	undo           = "pkg/internal/undo/undo.go"
+	undelete       = "pkg/plugin/commands/deleted"
+	undo           = "pkg/provisioning/undo/undo.go"
 	outage         = "pkg/cluster/outage.go"
-	settings       = "pkg/internal/options/settings.go"
-	ownership      = "pkg/nodedeployment/ownership.go"
+	settings       = "pkg/setup/options/settings.go"
+	ownership      = "pkg/cluster/nodedeployment/ownership.go"
 
 	// These are the most common forms of code: a statement is left out, or a condition is false.
 	skipped = "if !$ON { $ANCHOR }"
@@ -39,7 +39,7 @@ func only(pkg, test string) suite {
 func scenario(name string) suite { return only("test/parity", "TestParity/"+name) }
 
 // window returns the suite of one case of the sweep.
-func window(name string) suite { return only("pkg/internal/sweep", "TestKnownWindows/"+name) }
+func window(name string) suite { return only(sweep, "TestKnownWindows/"+name) }
 
 var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
 
@@ -47,11 +47,11 @@ var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
 var firstLists = only("pkg/cluster", "TestOnlyTheFirstListsOfACentralSidecarArePlain")
 
-var wholeCaches = only("pkg/internal/caches", "TestFilteredCachesDecideLikeWholeOnes")
+var wholeCaches = only("pkg/setup/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
 var (
-	secrets     = only("pkg/internal/sweep", "TestEveryCallHasTheSecret")
-	failedReads = only("pkg/internal/sweep", "TestFailedReadBesideAStaleCacheErasesNothing")
+	secrets     = only(sweep, "TestEveryCallHasTheSecret")
+	failedReads = only(sweep, "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
 var coreFaults = slices.Concat(featureFaults, secretCacheFaults, labelFilterFaults, wiringFaults)
@@ -69,20 +69,20 @@ var featureFaults = []coreFault{
 	},
 	{
 		"PVCFromCache", window("OwnPVCIsRead"), deleter + "/live.go",
-		"live.claims[guard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)", skipped,
+		"live.claims[deleteguard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)", skipped,
 	},
 	{"ReservedVolumeErased", window("ClaimRefHolds"), "pkg/volume/deletion.go", `pv.Spec.ClaimRef.UID != ""`, "($ANCHOR || $ON)"},
 	{
 		"NewerVersionMarked", only(deleter, "TestOnlyTheVersionThatWasJudgedIsMarked"), deleter + "/mark.go",
-		"marked, err := pvpatch.Apply(", "if $ON { judged.pv = c.reader.CachedPV(judged.pv) }; $ANCHOR",
+		"marked, err := shared.ApplyPatch(", "if $ON { judged.pv = c.reader.CachedPV(judged.pv) }; $ANCHOR",
 	},
 	{
-		"HungDeletionForgotten", window("HungDeletionHolds"), "pkg/internal/deletions/deletion.go",
+		"HungDeletionForgotten", window("HungDeletionHolds"), "pkg/cluster/deletions/deletion.go",
 		"outcome.MayBeRunning(err)", unmet,
 	},
 
 	// The faults for which the sidecar has an excuse, such as a Warning or a report.
-	{"AlwaysTooLateToRebind", window("Rebinds"), "pkg/internal/rebind/reasons.go", "case DeletionBegun(pv), !v.isRetained()", "case $ON, DeletionBegun(pv), !v.isRetained()"},
+	{"AlwaysTooLateToRebind", window("Rebinds"), "pkg/provisioning/rebind/reasons.go", "case DeletionBegun(pv), !v.isRetained()", "case $ON, DeletionBegun(pv), !v.isRetained()"},
 	{"OrphansOnlyReported", window("OrphanIsDeleted"), judge, "case l.Kind == Unusable &&", "case $ON: return KeepOlder; $ANCHOR"},
 	{
 		"OwnClaimStaysPending", window("OwnClaimIsBound"), undo,
@@ -223,7 +223,7 @@ var featureFaults = []coreFault{
 	// Topology.
 	{
 		"UnreadNodeIsGone", only(e2e, "TestMissingRightIsReported/without_get_on_nodes_a_deleted_node_cannot_be_recognized"),
-		"pkg/segments/run.go", `return m, fmt.Errorf("read node %q: %w", node, err)`, "if $ON { return m, nil }; $ANCHOR",
+		"pkg/cluster/topologyinformer/run.go", `return m, fmt.Errorf("read node %q: %w", node, err)`, "if $ON { return m, nil }; $ANCHOR",
 	},
 	{
 		"ImmediateTopologyForced", scenario("topology/topo-immediate-strict-noimm-none"),
@@ -231,7 +231,7 @@ var featureFaults = []coreFault{
 	},
 	{
 		"InTreeZonesUntranslated", scenario("in-tree/migrated-cinder"),
-		"pkg/internal/options/migration.go", "return t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())",
+		"pkg/setup/options/migration.go", "return t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())",
 		`translated, err := t.lib.TranslateInTreeStorageClassToCSI(t.logger, inTree, class.DeepCopy())
 		if $ON && err == nil { translated.AllowedTopologies = class.AllowedTopologies }
 		return translated, err`,
@@ -250,7 +250,7 @@ var featureFaults = []coreFault{
 	},
 	{
 		"LocalPVDropped", wholeCaches,
-		"pkg/internal/nodecache/scope.go", "return s.mayRebind(pv) || s.isLocal(pv)", "$ANCHOR && !$ON",
+		"pkg/cluster/nodecache/scope.go", "return s.mayRebind(pv) || s.isLocal(pv)", "$ANCHOR && !$ON",
 	},
 	{
 		"EvictionTakenForDeletion", wholeCaches,

@@ -21,15 +21,16 @@ const (
 	faultVariable = "PLANTED_FAULT"
 
 	e2e          = "test/e2e"
+	sweep        = "test/sweep"
 	provisioner  = "pkg/controllers/provisioner"
 	deleter      = "pkg/controllers/deleter"
 	capacity     = "pkg/controllers/capacity"
 	cloneProtect = "pkg/controllers/cloneprotect"
 	sharing      = provisioner + "/internal/sharing"
-	guardTable   = "pkg/internal/guard"
-	tracker      = "pkg/internal/deletions"
-	operations   = "pkg/operations"
-	election     = "pkg/election"
+	guardTable   = "pkg/provisioning/deleteguard"
+	tracker      = "pkg/cluster/deletions"
+	operations   = "pkg/cluster/operations"
+	election     = "pkg/cluster/election"
 )
 
 var (
@@ -54,7 +55,7 @@ var otherFaults = []fault{
 	}},
 	// It rebinds a volume that is still Bound.
 	{"ReboundBeforeRelease", []suite{{e2e, "^TestRebindWaitsForTheRelease$"}}, []shortcut{
-		{"pkg/internal/rebind", "awaitsRelease", "false"},
+		{"pkg/provisioning/rebind", "awaitsRelease", "false"},
 	}},
 	// It calls DeleteVolume without the mark, so another process can rebind the volume.
 	{"DeletionNotMarked", []suite{{e2e, "^TestDelayEndsWhileAnotherProcessRebinds$"}, rebindStories}, []shortcut{
@@ -62,27 +63,27 @@ var otherFaults = []fault{
 	}},
 	// It rebinds a volume that is older than its namespace.
 	{"ReboundToAnotherTenant", []suite{{e2e, "^TestVolumeIsNotGivenToANamespaceThatWasCreatedAgain$"}, rebindStories}, []shortcut{
-		{"pkg/internal/rebind", "ChecksNamespace", "false"},
+		{"pkg/provisioning/rebind", "ChecksNamespace", "false"},
 	}},
 	// It rebinds a claim while kube-controller-manager still looks for an Available volume.
 	{"ReboundBeforeHandover", []suite{{provisioner, "^TestRebindLetsAnAvailableVolumeWin$"}}, []shortcut{
-		{"pkg/internal/rebind", "AwaitsHandover", "false"},
+		{"pkg/provisioning/rebind", "AwaitsHandover", "false"},
 	}},
 	// It leaves the annotation with which kube-controller-manager offers the volume to any claim.
 	{"ReservationCleared", []suite{{e2e, "^TestEarlierVolumeStaysReservedWhenTheBinderChoosesAnother$"}}, []shortcut{
-		{"pkg/internal/rebind", "keepReserved", "nil"},
+		{"pkg/provisioning/rebind", "keepReserved", "nil"},
 	}},
 	// It passes over a volume that an administrator has restored into a newer namespace.
 	{"RestoredVolumePassedOver", []suite{{provisioner, "^TestRebindWaitsForAVolumeThatWasRestoredIntoTheNamespace$"}}, []shortcut{
-		{"pkg/internal/rebind", "changedInThisNamespace", "false"},
+		{"pkg/provisioning/rebind", "changedInThisNamespace", "false"},
 	}},
 	// It lets a copied opt-out count after the volume was restored.
 	{"OptOutLasts", []suite{{provisioner, "^TestRebindOffersAVolumeAgainThatWasRestoredByHand$"}}, []shortcut{
-		{"pkg/internal/rebind", "hasStaleOptOut", "false"},
+		{"pkg/provisioning/rebind", "hasStaleOptOut", "false"},
 	}},
 	// It gives the kept volume to a claim that a backup is restored into.
 	{"RestoreOverwrites", []suite{{provisioner, "^TestRebindLeavesOutAClaimThatIsFilledFromElsewhere$"}}, []shortcut{
-		{"pkg/internal/rebind", "isFilledElsewhere", "false"},
+		{"pkg/provisioning/rebind", "isFilledElsewhere", "false"},
 	}},
 	// It gives a claim the volume of another one when the driver cuts names.
 	{"TakenVolumeSaved", []suite{{e2e, "^TestClaimsDoNotShareAVolumeWhenTheDriverCutsNames$"}, stories}, []shortcut{
@@ -128,7 +129,7 @@ var otherFaults = []fault{
 	// Its records lack the versions of the caches.
 	unit("VersionsNotRecorded", operations, "TestVersionsFollowTheWritesAndCauseNone", shortcut{operations, "withVersions", "e.content"}),
 	// After a restart of the API server, it assumes that the PV has never existed.
-	unit("EtcdNotAsked", "pkg/internal/history", "TestExisted", shortcut{"pkg/internal/history", "askEtcd", "false, nil"}),
+	unit("EtcdNotAsked", "pkg/cluster/history", "TestExisted", shortcut{"pkg/cluster/history", "askEtcd", "false, nil"}),
 	// It repeats an unattended clone over the files that a user may have retained.
 	unit("UnattendedCopyReplayed", provisioner, "TestHistoryDecidesAboutARecoveredVolume",
 		shortcut{"pkg/provisioning", "mayOverwrite", "false"}),
@@ -163,7 +164,7 @@ var otherFaults = []fault{
 	inSweep("NamedVolumeErased", "NamingPVCHolds", shortcut{deleter, "othersAsking", "nil"}),
 	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "noDoubtfulTwin", "Verdict{}"}),
 	inSweep("FailedCallNotRetried", "FailedCallIsRetried", shortcut{provisioner, "requeue", "loop.Done()"}),
-	inSweep("RebindingOff", "Rebinds", shortcut{"pkg/internal/rebind", "Enabled", "false"}),
+	inSweep("RebindingOff", "Rebinds", shortcut{"pkg/provisioning/rebind", "Enabled", "false"}),
 
 	inSweep("OldClassStays", "RefusedClass", shortcut{capacity, "deleteIfOfEarlierClass", "nil"}),
 	inSweep("ReplacementLeavesGap", "ReplacedClass", shortcut{capacity, "awaitReplacement", ""}),
@@ -177,8 +178,8 @@ var otherFaults = []fault{
 	inSweep("SourceReleasedEarly", "CloneHoldsSource", shortcut{cloneProtect, "isHeld", "false, loop.Done()"}),
 	inSweep("SourceNeverReleased", "CloneHoldsSource", shortcut{cloneProtect, "enqueue", ""}),
 	inSweep("CopiedVolumeErased", "CloneHoldsVolume", shortcut{guardTable, "clonesFinished", "Verdict{}"}),
-	inSweep("SecondRestoreUnseen", "RestoreHoldsSnapshot", shortcut{"pkg/internal/protection", "Hold", "Hold{}, nil"}),
-	inSweep("SnapshotNeverReleased", "RestoreHoldsSnapshot", shortcut{"pkg/internal/protection", "ReleaseSnapshot", "Hold{}, nil"}),
+	inSweep("SecondRestoreUnseen", "RestoreHoldsSnapshot", shortcut{"pkg/controllers/shared/protection", "Hold", "Hold{}, nil"}),
+	inSweep("SnapshotNeverReleased", "RestoreHoldsSnapshot", shortcut{"pkg/controllers/shared/protection", "ReleaseSnapshot", "Hold{}, nil"}),
 
 	inRestart("HeldVolumeNotRetained", "retainEndangered", "step{}"),
 	inRestart("InterimNotRetained", "retainInterim", "step{}"),
@@ -215,11 +216,11 @@ var otherFaults = []fault{
 	inRestart("VolumeVanishes", "vanishesWithRetain", "false"),
 	inRestart("VanishingNamesakeIgnored", "unprotectedVolumeCause", `""`),
 	{
-		"CollectorIgnored", []suite{{"pkg/internal/plugin/deleted", "."}},
-		[]shortcut{{"pkg/internal/retention", "MayBeCollected", "false"}},
+		"CollectorIgnored", []suite{{"pkg/plugin/commands/deleted", "."}},
+		[]shortcut{{"pkg/provisioning/retention", "MayBeCollected", "false"}},
 	},
 	inRestart("UnreadableAttachmentsIgnored", "mayAwaitDetach", "false"),
-	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/internal/plugin/deleted", "holdSignals", "func() {}"}}},
+	{"SignalsNotHeld", []suite{{e2e, "^TestUndeleteRecreatesATerminatingVolume$"}}, []shortcut{{"pkg/plugin/commands/deleted", "holdSignals", "func() {}"}}},
 }
 
 // inSweep returns a fault that one of the sweep's known cases must catch.
@@ -229,7 +230,7 @@ func inSweep(name, safeguard string, s shortcut) fault {
 
 // inRestart returns a fault in the decision of undelete --restart. The property test gets the first chance to catch it.
 func inRestart(name, function, result string) fault {
-	const pkg = "pkg/internal/plugin/deleted"
+	const pkg = "pkg/plugin/commands/deleted"
 	return fault{name, []suite{{pkg, "^TestRestartInRandomNamespaces$"}, {pkg, "."}}, []shortcut{{pkg, function, result}}}
 }
 
@@ -247,7 +248,7 @@ func guardOff(name string) fault {
 // additions are files that join a package, by its directory. They turn the guards off, whichever the table has. The
 // conditions of package volume are rows of the table, and are also asked on their own.
 var additions = map[string]string{
-	guardTable: `package guard
+	guardTable: `package deleteguard
 
 import "os"
 

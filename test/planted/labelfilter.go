@@ -1,18 +1,18 @@
 package main
 
 const (
-	nodeLabels   = "pkg/internal/nodelabel/labels.go"
-	relabel      = "pkg/internal/nodelabel/relabel.go"
-	nodeSelector = "pkg/internal/nodecache/selector.go"
+	nodeLabels   = "pkg/cluster/nodelabel/labels.go"
+	relabel      = "pkg/cluster/nodelabel/relabel.go"
+	nodeSelector = "pkg/cluster/nodecache/selector.go"
 	selection    = "pkg/cluster/selection.go"
-	sharedList   = "pkg/lookup/sharedlist.go"
+	sharedList   = "pkg/cluster/lookup/sharedlist.go"
 )
 
 var (
 	neededPVs       = only("test/e2e", "TestLabelFilterHidesPVsUnlessTheyAreNeeded")
 	sharedByNodes   = only("test/e2e", "TestLabelFilterKeepsADirectoryThatNodesShare")
-	beginsToRebind  = only("pkg/internal/caches", "TestCacheListsAgainWhenAClassBeginsToRebind")
-	leavesSelection = only("pkg/internal/caches", "TestLeavingTheSelectorIsNoDeletion")
+	beginsToRebind  = only("pkg/setup/caches", "TestCacheListsAgainWhenAClassBeginsToRebind")
+	leavesSelection = only("pkg/setup/caches", "TestLeavingTheSelectorIsNoDeletion")
 )
 
 // labelFilterFaults break the rules of --node-deployment-pv-label-filter.
@@ -24,11 +24,11 @@ var labelFilterFaults = []coreFault{
 	},
 	{"SharedPVGrouped", sharedByNodes, nodeLabels, "slices.ContainsFunc(terms, allowsOthers)", unmet},
 	{
-		"CopiedPVGrouped", only("pkg/internal/nodelabel", "TestWhichPVsAreHiddenFromOtherNodes"),
-		nodeLabels, "nodelocal.ProvisionedOn(pv, l.Driver) != l.Node", unmet,
+		"CopiedPVGrouped", only("pkg/cluster/nodelabel", "TestWhichPVsAreHiddenFromOtherNodes"),
+		nodeLabels, "volume.ProvisionedOn(pv, l.Driver) != l.Node", unmet,
 	},
 	{
-		"GroupsNotCorrected", only("pkg/internal/nodelabel", "TestRoundsCorrectTheGroups"),
+		"GroupsNotCorrected", only("pkg/cluster/nodelabel", "TestRoundsCorrectTheGroups"),
 		relabel, "pv.Labels[wellknown.LabelNodeGroup] == group", "$ANCHOR || $ON",
 	},
 
@@ -39,7 +39,7 @@ var labelFilterFaults = []coreFault{
 	},
 	{"NothingHidden", neededPVs, caches, "o.Node.PVLabelFilter", unmet},
 	{
-		"SharedListUnselected", only("pkg/internal/caches", "TestSharedListHasTheSelector"),
+		"SharedListUnselected", only("pkg/setup/caches", "TestSharedListHasTheSelector"),
 		sharedList, "options.LabelSelector = selector", skipped,
 	},
 
@@ -48,13 +48,13 @@ var labelFilterFaults = []coreFault{
 	{"ShortNamesBehindSelector", neededPVs, nodeSelector, "case s.hasShortNames()", unmet},
 	{
 		"SharedTopologyBehindSelector", sharedByNodes,
-		nodeSelector, "!nodelocal.IsSegmentOf(s.instance.Topology.GetSegments(), s.instance.Node)", unmet,
+		nodeSelector, "!volume.IsSegmentOfNode(s.instance.Topology.GetSegments(), s.instance.Node)", unmet,
 	},
 	{"RebindingBehindSelector", beginsToRebind, nodeSelector, "rebind.Applies(s.instance.Settings, class)", unmet},
 	{"HiddenPVsNotListed", beginsToRebind, "pkg/cluster/listwatch.go", "c.selection.needsList()", unmet},
 	{"CaughtUpWithoutHiddenPVs", beginsToRebind, selection, `s.hasHidden && s.scope.PVSelector() == ""`, unmet},
 	{
-		"SelectedSharedListReused", only("pkg/internal/caches", "TestSharedListIsNotReusedWithoutTheSelector"),
+		"SelectedSharedListReused", only("pkg/setup/caches", "TestSharedListIsNotReusedWithoutTheSelector"),
 		sharedList, "earlier.selector == selector", "($ANCHOR || $ON)",
 	},
 	{"RelabeledPVDeletedByWatch", leavesSelection, "pkg/cluster/filter.go", "w.selection.mayHide(event.Object)", "!$ON && $ANCHOR"},

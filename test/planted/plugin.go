@@ -1,9 +1,9 @@
 package main
 
 const (
-	locate     = "pkg/internal/plugin/locate"
-	status     = "pkg/internal/plugin/status"
-	waits      = "pkg/internal/plugin/waits"
+	locate     = "pkg/plugin/locate"
+	status     = "pkg/plugin/commands/status"
+	waits      = "pkg/plugin/waits"
 	reading    = undelete + "/read.go"
 	seenDriver = undelete + "/driver.go"
 	answering  = undelete + "/answer.go"
@@ -47,11 +47,11 @@ var pluginFaults = []coreFault{
 
 	// The command explain shares its reads too eagerly.
 	{
-		"UnneededListIsUnknown", only("pkg/explain", "TestListThatWasNotNeededIsNotUnknown"), "pkg/internal/plugin/follow/reader.go",
+		"UnneededListIsUnknown", only("pkg/plugin/commands/explain", "TestListThatWasNotNeededIsNotUnknown"), "pkg/plugin/follow/reader.go",
 		"r.isReadingAhead = true", skipped,
 	},
 	{
-		"ClaimsReadAfterPVs", only("pkg/explain", "TestClaimIsReadBeforeThePVs"), "pkg/explain/reads.go",
+		"ClaimsReadAfterPVs", only("pkg/plugin/commands/explain", "TestClaimIsReadBeforeThePVs"), "pkg/plugin/commands/explain/reads.go",
 		"locate.Together(listClaims, start(inv.classes))", "if $ON { _ = inv.listStorage(ctx) }; $ANCHOR",
 	},
 
@@ -98,7 +98,7 @@ var pluginFaults = []coreFault{
 	// The command undelete overlooks what the response to a write says.
 	{"RevertedRetainBelieved", webhook, protecting, "u.reverted.Insert(v.pv.Name)", skipped},
 	{"RetainLostInReservation", webhook, reserving, "!isRetainOnlyADryRun", unmet},
-	{"RecreationWithoutRetain", webhook, protecting, "guard.Retains(v.pv) && failures[r] == nil", "($ON || guard.Retains(v.pv)) && failures[r] == nil"},
+	{"RecreationWithoutRetain", webhook, protecting, "deleteguard.Retains(v.pv) && failures[r] == nil", "($ON || deleteguard.Retains(v.pv)) && failures[r] == nil"},
 	{"EndlessConflictSucceeds", lateChange, undelete + "/undeleter.go", "err := attempt()", "$ANCHOR; if $ON && n == maxAttempts { return nil }"},
 	{
 		"UncreatedClaimIsBound", only(undelete, "TestPVCThatCannotBeCreatedIsNoSuccess"), reserving,
@@ -110,10 +110,10 @@ var pluginFaults = []coreFault{
 	{"EarlyRetainOfTerminatingPV", earlyRetain, early, "v.pv.DeletionTimestamp != nil", unmet},
 	{"EarlyRetainOfReleasedPV", earlyRetain, early, "v.state == terminating", "($ON || $ANCHOR)"},
 	{"EarlyRetainOfStandIn", earlyRetain, early, "v.mustStayUnchanged()", "($ANCHOR && !$ON)"},
-	{"EarlyRetainOfForgedName", earlyRetain, early, "selected.includes(guard.ClaimOf(pv))", "($ON || $ANCHOR)"},
+	{"EarlyRetainOfForgedName", earlyRetain, early, "selected.includes(deleteguard.ClaimOf(pv))", "($ON || $ANCHOR)"},
 
 	// It loses a doubt, or has one without a reason.
-	{"RetainEndsDoubt", only(undelete, "TestReceiptDecidesAfterRetain"), doubting, "case guard.Retains(v.pv):", `$ANCHOR if $ON { return "" }`},
+	{"RetainEndsDoubt", only(undelete, "TestReceiptDecidesAfterRetain"), doubting, "case deleteguard.Retains(v.pv):", `$ANCHOR if $ON { return "" }`},
 	{"AnyAttachmentEndsDoubt", lateRetain, doubting, "v.isDetachCertainlyAwaited()", "($ON || $ANCHOR)"},
 	{"LateRetainBelieved", lateRetain, doubting, "write == nil ||", "$ON || $ANCHOR"},
 	{"RollbackDoubted", lateRetain, doubting, "!write.Time.After(since)", unmet},
@@ -147,7 +147,7 @@ var pluginFaults = []coreFault{
 	},
 
 	{
-		"TokenInSuggestedCommand", only("pkg/internal/query", "TestNoFormatRepeatsACredential"), "pkg/internal/query/commandline.go",
+		"TokenInSuggestedCommand", only("pkg/plugin/query", "TestNoFormatRepeatsACredential"), "pkg/plugin/query/commandline.go",
 		"value := flag.Value.String()", "$ANCHOR; if $ON { return value }",
 	},
 	{

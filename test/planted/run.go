@@ -45,16 +45,17 @@ var failure = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 // failingTest runs the suite with the fault, and returns a test that has failed, or an empty string. The error is for a
 // suite that could not run.
 func (b build) failingTest(faultName string, s suite) (string, error) {
+	name := strings.ReplaceAll(s.pkg, "/", "-")
 	args := []string{"test", "-vet=off", "-short", "-count=1", "-failfast", "-parallel=12", "-run=" + s.tests}
 	// With a lasting output file, go links the tests of a package only once.
-	args = append(args, "-o="+filepath.Join(b.programs(), filepath.Base(s.pkg)+".test"))
-	if strings.HasPrefix(s.pkg, "pkg/") { // The other tests get the fault from the binary alone.
+	args = append(args, "-o="+filepath.Join(b.programs(), name+".test"))
+	if strings.HasPrefix(s.pkg, "pkg/") || s.pkg == sweep { // The other tests get the fault from the binary alone.
 		args = append(args, "-overlay="+b.overlay())
 	}
 	command := exec.Command("hack/go.sh", append(args, "./"+s.pkg)...)
 	command.Env = append(os.Environ(), faultVariable+"="+faultName, "CSI_PROVISIONER="+b.binary())
 	out, failed := command.CombinedOutput()
-	log := filepath.Join(b.dir, faultName+"-"+filepath.Base(s.pkg)+".log")
+	log := filepath.Join(b.dir, faultName+"-"+name+".log")
 	if err := os.WriteFile(log, out, 0o600); err != nil || failed == nil {
 		return "", err
 	}

@@ -1,7 +1,7 @@
 package main
 
 const (
-	secretCachePackage = "pkg/internal/secretcache"
+	secretCachePackage = "pkg/cluster/secretcache"
 	secretCache        = secretCachePackage + "/secretcache.go"
 	callSummary        = "pkg/provisioning/calls.go"
 	openStep           = "pkg/provisioning/step_open.go"
@@ -88,7 +88,7 @@ var secretCacheFaults = []coreFault{
 	{"DeletedSecretUnused", uninstall, secretCache, "err != nil && ctx.Err() == nil", unmet},
 
 	// The other readers of Secrets.
-	{"PollerKeepsOldSecret", replacedEntry, "pkg/internal/causes/secrets.go", "secret, err := w.cfg.Reader.Secrets", "cache := w.cfg.Reader.Secrets; if $ON { cache = nil }; secret, err := cache"},
+	{"PollerKeepsOldSecret", replacedEntry, "pkg/controllers/provisioner/internal/causes/secrets.go", "secret, err := w.cfg.Reader.Secrets", "cache := w.cfg.Reader.Secrets; if $ON { cache = nil }; secret, err := cache"},
 	{"PauseKeepsOldSecret", replacedEntry, provisioner + "/internal/infeasible/versions.go", "return p.reader.Secrets", "cache := p.reader.Secrets; if $ON { cache = nil }; return cache"},
 	{
 		"FailedReadDropsSecret", only(provisioner, "TestFailedReadKeepsTheCachedSecretUntilItExpires"),

@@ -38,7 +38,7 @@ var wiringFaults = []coreFault{
 	{"QueuesWithoutGate", wiring, appControllers, "parts.Gate = b.gate", skipped},
 	{"DeleteTimeoutIgnored", wiring, appControllers, "parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)", skipped},
 	{
-		"SavesWaitForDeletions", only("pkg/internal/sweep", "TestFailingDeletionsDoNotDelayASave"),
+		"SavesWaitForDeletions", only(sweep, "TestFailingDeletionsDoNotDelayASave"),
 		caches, "clients.BeforeSave", replacedBy("kubernetes.Interface", "nil"),
 	},
 

@@ -18,8 +18,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // Driver reports the capacities that the Controller publishes. It sets the deadline of each call.

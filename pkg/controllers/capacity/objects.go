@@ -14,8 +14,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // ObjectsConfig selects the CSIStorageCapacity objects of one instance. All fields are required.

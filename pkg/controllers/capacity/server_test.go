@@ -19,8 +19,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // server keeps objects as an API server does: versions, UIDs, preconditions, and a watch that may lag.

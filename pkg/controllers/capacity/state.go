@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // ownWriteTTL is how long the state trusts the response to a write that the watch hasn't confirmed.
@@ -386,7 +386,7 @@ func (s *state) end(key Key, begun time.Time) {
 	if !p.firstPollScheduled {
 		// A random delay spreads out the pairs that were published together at startup.
 		p.firstPollScheduled = true
-		p.dueAt = begun.Add(jitter.Between(s.interval/10, s.interval-1))
+		p.dueAt = begun.Add(loop.JitterBetween(s.interval/10, s.interval-1))
 	}
 
 	// Round down to a tick; see ticksPerInterval.

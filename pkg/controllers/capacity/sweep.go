@@ -13,8 +13,8 @@ import (
 	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 	"k8s.io/client-go/metadata"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodesweep"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodesweep"
 )
 
 const defaultSweepInterval = 5 * time.Minute

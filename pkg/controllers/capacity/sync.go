@@ -13,8 +13,8 @@ import (
 	storageclient "k8s.io/client-go/kubernetes/typed/storage/v1"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // writeGrace is how long the write of a CSIStorageCapacity object may continue during a shutdown.

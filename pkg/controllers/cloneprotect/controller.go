@@ -12,13 +12,12 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/protection"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared/protection"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 )
 
 // orphanPoll is how often the controller checks whether the driver may still be copying a source
@@ -137,7 +136,7 @@ func (c *Controller) changed(before, after *corev1.PersistentVolumeClaim) {
 }
 
 func (c *Controller) enqueue(name types.NamespacedName) {
-	c.loop.AddAfter(name, jitter.Between(0, c.cfg.Spread))
+	c.loop.AddAfter(name, loop.JitterBetween(0, c.cfg.Spread))
 }
 
 // process removes the finalizer of one source if no clone needs it. The watch event of the last

@@ -3,11 +3,11 @@ package cloneprotect
 import (
 	"testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // TestMain makes the times of retries exact. The tests of package loop cover the jitter.
 func TestMain(m *testing.M) {
-	jitter.Disable()
+	loop.DisableJitter()
 	m.Run()
 }

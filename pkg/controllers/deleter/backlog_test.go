@@ -8,13 +8,13 @@ import (
 	"k8s.io/apimachinery/pkg/version"
 	fakediscovery "k8s.io/client-go/discovery/fake"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
 func TestTooManyDelayedVolumes(t *testing.T) {
 	t.Parallel()
-	const volumes = guard.MaxPolled + 3
+	const volumes = deleteguard.MaxPolled + 3
 	for name, tc := range map[string]struct {
 		kubernetes string
 		namesakes  int
@@ -22,8 +22,8 @@ func TestTooManyDelayedVolumes(t *testing.T) {
 	}{
 		"before Kubernetes 1.36":     {"v1.34.1", 0, volumes},
 		"later":                      {"v1.36.0", 0, 0},
-		"later, at the limit":        {"v1.36.0", guard.MaxPolled, guard.MaxPolled},
-		"later, with many namesakes": {"v1.36.0", guard.MaxPolled + 1, guard.MaxPolled + 1},
+		"later, at the limit":        {"v1.36.0", deleteguard.MaxPolled, deleteguard.MaxPolled},
+		"later, with many namesakes": {"v1.36.0", deleteguard.MaxPolled + 1, deleteguard.MaxPolled + 1},
 		"an unknown version":         {"", 0, volumes},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -39,8 +39,8 @@ func TestTooManyDelayedVolumes(t *testing.T) {
 				}
 				w.pass(10 * time.Minute)
 				want := 0
-				if tc.polled > guard.MaxPolled {
-					want = tc.polled - guard.MaxPolled + 1 // with that on the pod
+				if tc.polled > deleteguard.MaxPolled {
+					want = tc.polled - deleteguard.MaxPolled + 1 // with that on the pod
 				}
 				w.wantEvents(want, "Warning TooManyDelayedVolumes", "--kube-api-qps")
 				if got := w.samples("delayed_polled")[0].GetGauge().GetValue(); got != float64(tc.polled) {

@@ -19,10 +19,10 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -33,7 +33,7 @@ import (
 func BenchmarkIdleMinuteOfDelayedVolumes(b *testing.B) {
 	const volumes = 10_000
 	// Each volume gets an event about its delay, and each beyond the limit a warning that too many wait.
-	const events = volumes + (volumes - guard.MaxPolled)
+	const events = volumes + (volumes - deleteguard.MaxPolled)
 	client := fakeapi.New()
 	for i := range volumes {
 		name := fmt.Sprint("pv-", i)
@@ -82,7 +82,7 @@ func BenchmarkOneHandle(b *testing.B) {
 				if i >= pile {
 					pv.Status.Phase, pv.Spec.PersistentVolumeReclaimPolicy = corev1.VolumeBound, tc.policy
 				}
-				if guard.Retains(pv) {
+				if deleteguard.Retains(pv) {
 					pv.Finalizers = nil
 				}
 				check(b, client.Tracker().Add(pv))

@@ -8,9 +8,9 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // deleteCall holds a CSI DeleteVolume request, its Secret and, later, its result.
@@ -26,7 +26,7 @@ type deleteCall struct {
 
 // prepareCall plans the deletion. It reads the Secret only if the action is Delete.
 func (c *Controller) prepareCall(
-	ctx context.Context, pv *corev1.PersistentVolume, action guard.Action,
+	ctx context.Context, pv *corev1.PersistentVolume, action deleteguard.Action,
 ) (*deleteCall, error) {
 	deletion, _, err := provisioning.PlanDeletion(c.reader.RequestFacts(pv), c.settings, c.reader.Translator)
 	if err != nil {
@@ -37,7 +37,7 @@ func (c *Controller) prepareCall(
 	}
 
 	call := &deleteCall{Deletion: deletion}
-	if action != guard.Delete {
+	if action != deleteguard.Delete {
 		return call, nil
 	}
 	return call, c.readSecret(ctx, call)
@@ -110,6 +110,6 @@ func (c *Controller) reportMissingSecret(ctx context.Context, call *deleteCall) 
 				"so look for volume %q in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it",
 			detail, call.Handle()),
 	}
-	event.Message += guard.ReuseWarning(c.reader.VolumeOf(call.PV))
+	event.Message += deleteguard.ReuseWarning(c.reader.VolumeOf(call.PV))
 	c.provisioner.ReportPV(ctx, call.PV, provisioning.ReportNoSecret, event)
 }

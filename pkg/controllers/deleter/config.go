@@ -12,9 +12,9 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/protector"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 )
 
 // Config configures the Controller that deletes the volumes of released PersistentVolumes. All fields
@@ -57,7 +57,7 @@ type Provisioner interface {
 	// have the data of v.
 	UpcomingVolumes(v provisioning.BackingVolume, claim types.UID) []provisioning.BackingVolume
 	// Clones returns the unfinished clones of a claim's volume. released is when that volume was released.
-	Clones(source *corev1.ObjectReference, released time.Time) []guard.Clone
+	Clones(source *corev1.ObjectReference, released time.Time) []deleteguard.Clone
 	// Circumstances returns what the provisioner knows about a pending claim that may get the volume of
 	// an earlier claim with the same name.
 	Circumstances(claim types.UID) rebind.Circumstances

@@ -12,16 +12,16 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/protector"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/sharedread"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // Controller deletes the volume of a released PersistentVolume (PV) whose reclaim policy is Delete,
@@ -65,7 +65,7 @@ type Controller struct {
 	// unprotected tracks the PVs that could vanish before their volume, because they lack the finalizer.
 	unprotected *unprotectedPVs
 	// holders speeds up the guards when many PVs have the same data.
-	holders guard.Holders
+	holders deleteguard.Holders
 	// queue holds the names of the PVs to delete.
 	queue *loop.Loop[string]
 }

@@ -6,9 +6,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV). Before the
@@ -39,7 +39,7 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 	defer func() { c.deletions.End(prepared.pv.UID, call.sent, call.err) }()
 
 	live := c.judgeLive(prepared.objects)
-	if live.Action != guard.Delete {
+	if live.Action != deleteguard.Delete {
 		return c.actWithoutDeleting(ctx, prepared, live), false
 	}
 
@@ -75,7 +75,7 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 // cachesStillPermit checks the caches once more, because by now they can be newer than the live objects.
 func (c *Controller) cachesStillPermit(planned *corev1.PersistentVolume) bool {
 	pv := c.reader.CachedPV(planned)
-	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == guard.Delete
+	return c.sameDeletion(planned, pv) && c.judgeCached(c.reader.VolumeOf(pv)).Action == deleteguard.Delete
 }
 
 // actWithoutDeleting handles each case in which the cached or the live verdict is not Delete. Keep and
@@ -85,13 +85,13 @@ func (c *Controller) actWithoutDeleting(ctx context.Context, prepared *preparedA
 	// A live Keep without a warning means that a twin has Retain. The caches needn't confirm that.
 	mayKeep := isConfirmed || !live.Warns
 	switch {
-	case live.Action == guard.Ignore:
+	case live.Action == deleteguard.Ignore:
 		return loop.Done()
 	case live.Waits():
 		return c.handleWait(ctx, prepared.pv, live)
-	case live.Action == guard.Keep && mayKeep:
+	case live.Action == deleteguard.Keep && mayKeep:
 		return c.keepForTwin(ctx, prepared.pv, live)
-	case live.Action == guard.HandOver && isConfirmed:
+	case live.Action == deleteguard.HandOver && isConfirmed:
 		return c.handOverToTwin(ctx, prepared.pv, live)
 	default:
 		// The cache is behind. This attempt was prepared for the cached verdict, so it hasn't read

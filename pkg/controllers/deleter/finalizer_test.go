@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )

@@ -7,27 +7,27 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // judgement is the verdict of package guard on whether a volume may be deleted, together with the
 // facts that it follows from.
 type judgement struct {
-	guard.Verdict
-	facts guard.PVFacts
+	deleteguard.Verdict
+	facts deleteguard.PVFacts
 	// isLive reports that the facts are from the API server, so that checking again costs requests.
 	isLive bool
 	// cachedTwins are the other volumes with the same data, as the caches had them before any live read.
-	cachedTwins []*guard.Twin
+	cachedTwins []*deleteguard.Twin
 }
 
 // judgeCached judges v by the informer caches and the memory of this process. It sends no request.
 func (c *Controller) judgeCached(v provisioning.BackingVolume) judgement {
 	caches := c.cachesFor(v.PV)
-	judged := c.judge(v, guard.Objects{
+	judged := c.judge(v, deleteguard.Objects{
 		Settings:      c.settings,
 		Volume:        caches.Volume,
 		Sharing:       caches.Sharing,
@@ -47,7 +47,7 @@ func (c *Controller) judgeCached(v provisioning.BackingVolume) judgement {
 // from the caches, which may have changed since judgeCached. It sends no request.
 func (c *Controller) judgeLive(live *liveObjects) judgement {
 	caches := c.cachesFor(live.pv)
-	judged := c.judge(live.volumeOf(live.pv), guard.Objects{
+	judged := c.judge(live.volumeOf(live.pv), deleteguard.Objects{
 		Settings: c.settings,
 
 		// The twins, the PVC in claimRef and the attachments are live if readLive has read them.
@@ -69,19 +69,19 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 	return judged
 }
 
-func (c *Controller) judge(v provisioning.BackingVolume, objects guard.Objects) (judged judgement) {
+func (c *Controller) judge(v provisioning.BackingVolume, objects deleteguard.Objects) (judged judgement) {
 	judged.facts, judged.Verdict = objects.Judge(v, time.Now())
 	// If an earlier attempt has kept the volume for a twin, that twin still counts even if it is
 	// gone by now. A retry must not delete the data that was kept.
 	if twin := c.states.get(v.PV.UID).keptFor; twin != nil {
 		judged.facts.Twins = append(judged.facts.Twins, twin)
-		judged.Verdict = guard.Judge(judged.facts)
+		judged.Verdict = deleteguard.Judge(judged.facts)
 	}
 	return judged
 }
 
 // addMemory adds what only this process knows to the facts about a volume or one of its twins.
-func (c *Controller) addMemory(facts *guard.PVFacts) {
+func (c *Controller) addMemory(facts *deleteguard.PVFacts) {
 	pv := facts.Volume.PV
 	pvState := c.states.get(pv.UID)
 	if volume.ShouldDelete(pv) {
@@ -105,7 +105,7 @@ func (c *Controller) circumstances(claim *corev1.PersistentVolumeClaim) rebind.C
 // PVC cache often still has that PVC when the PV cache already shows the release. So only the API
 // server is asked whether the PVC still exists, and lag.go waits until the cache agrees.
 type cachedObjects struct {
-	guard.Objects
+	deleteguard.Objects
 	provisioner Provisioner
 	ownClaim    types.UID
 }

@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // Only the caches show some reasons to keep a volume: a PVC that requests it by name, an attachment, or
@@ -39,7 +39,7 @@ func (c *Controller) cacheHasClaim(pv *corev1.PersistentVolume) bool {
 func (c *Controller) awaitCaches(ctx context.Context, pv *corev1.PersistentVolume, cached judgement) error {
 	pvState := c.states.get(pv.UID)
 	if c.cacheHasClaim(pv) {
-		if cached.Action == guard.Delete {
+		if cached.Action == deleteguard.Delete {
 			// The watch may deliver a recreated PVC along with the deletion. It must not get the old files.
 			c.deletions.Expect(pv.UID, cached.facts.Volume)
 		}
@@ -125,7 +125,7 @@ func (c *Controller) recentAsOf(pv *corev1.PersistentVolume) time.Time {
 // API server. It must be asked before the guards look at the cache for other PVCs.
 func (c *Controller) claimLags(live *liveObjects) bool {
 	pv := live.pv
-	if !c.cacheHasClaim(pv) || c.settings.CheckUnclaimed(pv, live.claims[guard.ClaimOf(pv)]) != nil {
+	if !c.cacheHasClaim(pv) || c.settings.CheckUnclaimed(pv, live.claims[deleteguard.ClaimOf(pv)]) != nil {
 		return false
 	}
 	c.states.update(pv.UID, pv.Name, func(s *state) { s.claimIsGone = true })
@@ -151,6 +151,6 @@ func (c *Controller) handleLag(ctx context.Context, pv *corev1.PersistentVolume,
 			return loop.RequeueAfter(0)
 		}
 	}
-	c.reportWait(ctx, pv, judgement{Action: guard.AwaitSidecar, Cause: cause})
+	c.reportWait(ctx, pv, judgement{Action: deleteguard.AwaitSidecar, Cause: cause})
 	return loop.RequeueAfter(pollInterval)
 }

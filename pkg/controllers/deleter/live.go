@@ -11,11 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -40,7 +40,7 @@ type liveObjects struct {
 	onlyTwins bool
 	claims    map[types.NamespacedName]*corev1.PersistentVolumeClaim
 	// cachedTwins are the twins as the caches had them before these reads.
-	cachedTwins []*guard.Twin
+	cachedTwins []*deleteguard.Twin
 	// attachments are keyed by the name of their PV.
 	attachments map[string]*storagev1.VolumeAttachment
 }
@@ -86,7 +86,7 @@ func (c *Controller) readReleased(ctx context.Context, live *liveObjects, pv *co
 	var reads sync.WaitGroup
 	reads.Go(func() {
 		errClaim = loop.Guard(ctx, "volumes", func() (err error) { // loop.Guard turns a panic into an error.
-			live.claims[guard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)
+			live.claims[deleteguard.ClaimOf(pv)], err = c.reader.Claimant(ctx, pv)
 			return err
 		})
 	})
@@ -119,7 +119,7 @@ func (c *Controller) sameDeletion(planned, current *corev1.PersistentVolume) boo
 	if current == nil || !c.settings.OursPV(current) || !volume.ShouldDelete(current) {
 		return false
 	}
-	sameClaim := planned.Spec.ClaimRef.UID == current.Spec.ClaimRef.UID && guard.ClaimOf(planned) == guard.ClaimOf(current)
+	sameClaim := planned.Spec.ClaimRef.UID == current.Spec.ClaimRef.UID && deleteguard.ClaimOf(planned) == deleteguard.ClaimOf(current)
 	sameClass := storagehelpers.GetPersistentVolumeClass(planned) == storagehelpers.GetPersistentVolumeClass(current)
 	return sameClaim && sameClass && c.reader.HandleOf(current) == c.reader.HandleOf(planned)
 }

@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -34,7 +34,7 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 		}
 	}
 
-	if len(live.twins) >= guard.Crowd {
+	if len(live.twins) >= deleteguard.Crowd {
 		// With this many twins, reading all of them for each deletion would take too long. The
 		// versions that were just collected are used instead.
 		return c.readUncachedClaims(ctx, live)
@@ -55,7 +55,7 @@ func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 	if err != nil || twin == nil || !volume.ShouldDelete(twin) {
 		return err
 	}
-	if live.claims[guard.ClaimOf(twin)], err = live.reader.Claimant(ctx, twin); err != nil {
+	if live.claims[deleteguard.ClaimOf(twin)], err = live.reader.Claimant(ctx, twin); err != nil {
 		return err
 	}
 	return live.readAttachment(ctx, twin)
@@ -65,7 +65,7 @@ func (live *liveObjects) readTwin(ctx context.Context, name string) error {
 // another process may have given the same directory to the new PVC, faster than the watch reports
 // the new PV. So if the volume has a directory and the new PVC's PV isn't cached, that PV is read.
 func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) error {
-	successor := live.claims[guard.ClaimOf(live.pv)]
+	successor := live.claims[deleteguard.ClaimOf(live.pv)]
 	isBound := successor != nil && successor.Spec.VolumeName != ""
 	if isBound && cached.facts.Sought().Directory.Known && live.reader.Cache.PV(successor.Spec.VolumeName) == nil {
 		return live.readTwin(ctx, successor.Spec.VolumeName)
@@ -100,7 +100,7 @@ func (c *Controller) readUncachedClaims(ctx context.Context, live *liveObjects) 
 		return nil
 	}
 	for _, twin := range live.twins {
-		name := guard.ClaimOf(twin)
+		name := deleteguard.ClaimOf(twin)
 		if !volume.ShouldDelete(twin) || c.cache.Claim(name.Namespace, name.Name) != nil {
 			continue
 		}

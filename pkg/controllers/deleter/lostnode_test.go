@@ -7,7 +7,7 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
 

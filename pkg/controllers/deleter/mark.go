@@ -12,11 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 )
 
 // A recreated PVC may get its released PersistentVolume (PV) back (rebinding), but not once the deletion
@@ -33,7 +33,7 @@ const markTimeout = 200 * time.Millisecond
 
 // cacheLags is the verdict while the cache doesn't show the mark yet.
 var cacheLags = judgement{
-	Action:        guard.AwaitSidecar,
+	Action:        deleteguard.AwaitSidecar,
 	MayBeDeleting: true,
 	Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
 		"because a new PersistentVolume might use the volume"),
@@ -48,7 +48,7 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 
-	marked, err := pvpatch.Apply(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))
+	marked, err := shared.ApplyPatch(ctx, c.client, judged.pv.Name, rebind.MarkPatch(judged.pv))
 	switch {
 	case err == nil:
 		return marked, nil
@@ -61,7 +61,7 @@ func (c *Controller) markDeletion(ctx context.Context, judged *liveObjects) (*co
 	// The volume may be deleted without the mark in two cases. If RBAC forbids the sidecar to patch
 	// PVs, the sidecar can't rebind the volume either. And if an admission policy refuses just the
 	// mark, which can also be a 403, that is harmless as long as the class doesn't rebind.
-	lacksPermission := pvpatch.LacksPermission(ctx, c.pvAccess, err)
+	lacksPermission := shared.LacksPermission(ctx, c.pvAccess, err)
 	isHarmless := apierr.Refused(err) && !rebind.Enabled(judged.class)
 	if !lacksPermission && !isHarmless {
 		return nil, fmt.Errorf("record that the deletion begins: %w", err)

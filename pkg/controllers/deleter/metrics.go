@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	libmetrics "sigs.k8s.io/sig-storage-lib-external-provisioner/v13/controller/metrics"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/series"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/series"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
@@ -14,7 +14,7 @@ import (
 func TestCrowdOnANodeReadsTheClaimsThatTheCacheLacks(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.configure = func(s *kit.Setup) { s.Node = &kit.Node{Name: "here"} }
-		for i := range guard.Crowd + 1 {
+		for i := range deleteguard.Crowd + 1 {
 			w.add(inBucket(fmt.Sprint("pv-", i)).Obj())
 		}
 		w.add(fixture.Secret("default", "keys", nil))
@@ -23,6 +23,6 @@ func TestCrowdOnANodeReadsTheClaimsThatTheCacheLacks(t *testing.T) {
 		w.start()
 		w.pass(time.Second)
 		w.wantCalls(0)
-		w.wantEvents(guard.Crowd, "is also the volume of PersistentVolume pv-0")
+		w.wantEvents(deleteguard.Crowd, "is also the volume of PersistentVolume pv-0")
 	})
 }

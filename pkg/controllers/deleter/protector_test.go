@@ -9,9 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -182,7 +182,7 @@ func TestDelayInDaysStillCountsForAWorkerThatMissedItsConversion(t *testing.T) {
 		})
 		w.wantCopy("24h")
 
-		facts := guard.PVFacts{Volume: provisioning.BackingVolume{PV: released}, Now: time.Now()}
+		facts := deleteguard.PVFacts{Volume: provisioning.BackingVolume{PV: released}, Now: time.Now()}
 		w.controller.protector.AddDelay(&facts)
 		if got := facts.Delay; got.Err != nil || got.Duration != day {
 			w.Errorf("the version before the conversion has the delay %s and the error %v, want %s", got.Duration, got.Err, day)

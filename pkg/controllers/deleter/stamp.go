@@ -13,15 +13,15 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // The driver may go on deleting after this process has ended. If a new PVC can get the same directory or
@@ -41,7 +41,7 @@ func needsStamp(v provisioning.BackingVolume) bool {
 	parameters[wellknown.ParamClaimName] = v.Claim.Name
 	parameters[wellknown.ParamClaimNamespace] = v.Claim.Namespace
 
-	return v.Directory.Known && !guard.HasOwnDirectory(v) ||
+	return v.Directory.Known && !deleteguard.HasOwnDirectory(v) ||
 		directory.ReusesAccessPoint(parameters) ||
 		provisioning.MayBeOlder(&csi.CreateVolumeRequest{Name: v.Name, Parameters: parameters}, v.Handle)
 }
@@ -58,14 +58,14 @@ func (c *Controller) stampDeletion(ctx context.Context, judged *corev1.Persisten
 	// The cache may not show the stamp that is about to be replaced yet.
 	c.inheritStamp(judged)
 	stamp := c.deletions.Stamp(judged)
-	_, err := pvpatch.Apply(ctx, cmp.Or(c.reader.DeletionClient, c.client), judged.Name, rebind.StampPatch(judged, stamp))
+	_, err := shared.ApplyPatch(ctx, cmp.Or(c.reader.DeletionClient, c.client), judged.Name, rebind.StampPatch(judged, stamp))
 	switch {
 	case err == nil:
 	case apierrors.IsConflict(err):
 		return errOtherVersion
 	case apierrors.IsNotFound(err), ctx.Err() != nil:
 		return errChanged
-	case !pvpatch.LacksPermission(ctx, c.pvAccess, err):
+	case !shared.LacksPermission(ctx, c.pvAccess, err):
 		klog.FromContext(ctx).Info("Deleting the volume without recording the call on its PersistentVolume", "reason", err.Error())
 	}
 	return nil
@@ -84,7 +84,7 @@ func (c *Controller) inheritStamp(pv *corev1.PersistentVolume) {
 func (c *Controller) endStampIfDeleted(gone *corev1.PersistentVolume) {
 	sentAt := deletions.SentAt(gone)
 	isConcurrent := !sentAt.Before(c.startedAt.Truncate(time.Second))
-	wasDue := volume.ShouldDelete(gone) || guard.HasGivenUp(gone)
+	wasDue := volume.ShouldDelete(gone) || deleteguard.HasGivenUp(gone)
 	if isConcurrent && wasDue && c.states.get(gone.UID).volume != volumeLeftToTwin {
 		c.deletions.Confirmed(gone.UID, sentAt)
 	}

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // state is the progress of the deletion of one PersistentVolume (PV). The informer cache may lag
@@ -47,7 +47,7 @@ type releaseState struct {
 	// startedOver is set if the last attempt took too long to rely on the caches.
 	startedOver bool
 	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
-	keptFor *guard.Twin
+	keptFor *deleteguard.Twin
 	// waitingSince is when the deletion began to wait for other work of this process, or zero.
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )
@@ -44,13 +44,13 @@ func TestBriefLookThroughStaticNFSVolumesChangesNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.configure = delayOfADay
 		w.add(inDirectory(released("pv")))
-		for i := range guard.Crowd {
+		for i := range deleteguard.Crowd {
 			w.add(staticNFS(fmt.Sprint("look-", i)).Obj())
 		}
 		w.start()
 		w.pass(time.Hour)
 
-		for i := range guard.Crowd {
+		for i := range deleteguard.Crowd {
 			w.remove(fmt.Sprint("look-", i))
 		}
 		w.pass(day)

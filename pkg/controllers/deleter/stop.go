@@ -6,8 +6,8 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // finishRemovals runs at shutdown. It tries once more to remove the PersistentVolumes (PVs) whose
@@ -33,7 +33,7 @@ func (c *Controller) finishRemoval(ctx context.Context, name string) {
 func (c *Controller) logUnfinished(workCtx context.Context) {
 	for _, name := range c.states.where(state.outlivesVolume) {
 		if pv := c.cache.PV(name); pv != nil {
-			logger := klog.FromContext(pvlog.NewContext(workCtx, pv, c.reader.HandleOf(pv)))
+			logger := klog.FromContext(shared.LogContext(workCtx, pv, c.reader.HandleOf(pv)))
 			logger.Info("The volume is deleted, its PersistentVolume is left to the next process")
 		}
 	}

@@ -7,11 +7,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -40,7 +40,7 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 		return loop.Done()
 	}
 	defer c.forgetIfDeleted(pv)
-	ctx = pvlog.NewContext(ctx, pv, c.reader.HandleOf(pv))
+	ctx = shared.LogContext(ctx, pv, c.reader.HandleOf(pv))
 
 	unlock, ok := c.locks.Try(func() { c.queue.Add(pv.Name) }, c.settings.LockNames(pv)...)
 	if !ok {
@@ -116,7 +116,7 @@ func (c *Controller) readAndAct(ctx context.Context, pv *corev1.PersistentVolume
 		return c.handleLag(ctx, pv, errClaimCached)
 	}
 
-	if cached.Action == guard.Delete {
+	if cached.Action == deleteguard.Delete {
 		return c.deleteVolume(ctx, prepared)
 	}
 	return c.leaveToTwin(ctx, prepared)

@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -24,7 +24,7 @@ func inBucket(name string) *fixture.PVBuilder {
 
 func TestVolumesWithOneHandleDoNotPileUp(t *testing.T) {
 	inWorld(t, func(w *world) {
-		const pile = 2 * guard.Crowd
+		const pile = 2 * deleteguard.Crowd
 		for i := range pile {
 			w.add(inBucket(fmt.Sprint("old-", i)).Obj())
 		}
@@ -52,14 +52,14 @@ func TestCrowdWithOneHandleFindsALaterTwin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				w.add(released("static").Handle("bucket").Phase(corev1.VolumeBound).Obj())
-				for i := range guard.Crowd {
+				for i := range deleteguard.Crowd {
 					w.add(inBucket(fmt.Sprint("old-", i)).Obj())
 				}
 				w.start()
 				w.wantEvents(0, "VolumeKept")
 				w.add(tc.twin.Phase(corev1.VolumeBound).Obj())
 				w.pass(tc.within)
-				w.wantEvents(guard.Crowd, "Normal VolumeKept", "later")
+				w.wantEvents(deleteguard.Crowd, "Normal VolumeKept", "later")
 				w.wantCalls(0)
 			})
 		})

@@ -11,11 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // A PersistentVolume (PV) without the sidecar's finalizer can vanish before its volume is deleted. One
@@ -105,7 +105,7 @@ func isUnprotected(pv *corev1.PersistentVolume) bool {
 // finalizer. The caller has checked isUnprotected(newPV).
 func (c *Controller) becomesUnprotected(oldPV, newPV *corev1.PersistentVolume) bool {
 	switch {
-	case oldPV != nil && guard.Retains(oldPV): // The policy has just been changed to Delete.
+	case oldPV != nil && deleteguard.Retains(oldPV): // The policy has just been changed to Delete.
 		return true
 	case newPV.Status.Phase != corev1.VolumeReleased:
 		// Nobody expects a static PV that was never bound to be reclaimed.
@@ -128,7 +128,7 @@ func (c *Controller) isResponsibleFor(pv *corev1.PersistentVolume) bool {
 		return false
 	}
 	// Several nodes may reach one volume, and only one of them should report it.
-	creator := nodelocal.ProvisionedOn(pv, c.settings.Driver)
+	creator := volume.ProvisionedOn(pv, c.settings.Driver)
 	return c.reader.Node == "" || creator == "" || creator == c.reader.Node
 }
 
@@ -138,11 +138,11 @@ func (c *Controller) reportVanished(ctx context.Context, name string) {
 	for _, pv := range c.unprotected.take(name) {
 		v := c.reader.VolumeOf(pv)
 		takesCareOfData := func(other provisioning.BackingVolume) bool {
-			mayVanishUnreported := other.PV.Status.Phase == corev1.VolumeAvailable && !guard.Retains(other.PV)
-			return guard.HoldsData(other, v) && !mayVanishUnreported
+			mayVanishUnreported := other.PV.Status.Phase == corev1.VolumeAvailable && !deleteguard.Retains(other.PV)
+			return deleteguard.HoldsData(other, v) && !mayVanishUnreported
 		}
 		if !slices.ContainsFunc(c.reader.Sharing(v), takesCareOfData) {
-			c.provisioner.ReportPV(pvlog.NewContext(ctx, pv, v.Handle), pv, guard.ReasonForKept(v), eventVanished(v))
+			c.provisioner.ReportPV(shared.LogContext(ctx, pv, v.Handle), pv, deleteguard.ReasonForKept(v), eventVanished(v))
 			c.events.Forget(pv.UID)
 		}
 	}
@@ -152,5 +152,5 @@ func eventVanished(v provisioning.BackingVolume) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
 		"The PersistentVolume was removed before this sidecar had deleted volume %q. Unless another instance has deleted it, "+
 			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it%s",
-		v.Handle, guard.ReuseWarning(v))}
+		v.Handle, deleteguard.ReuseWarning(v))}
 }

@@ -11,10 +11,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // This file handles a released PersistentVolume (PV) whose volume must not be deleted yet, usually
@@ -32,7 +32,7 @@ const (
 
 // lockHeld is the verdict while another worker has locked the volume. Unlocking queues the PV again.
 var lockHeld = judgement{
-	Action:        guard.AwaitSidecar,
+	Action:        deleteguard.AwaitSidecar,
 	MayBeDeleting: true,
 	Cause:         errors.New("the deletion waits for another call to the driver for a volume of this name"),
 }
@@ -44,13 +44,13 @@ func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume
 	next := c.requeueForWait(pv, judged)
 	// When the delete delay of a class changes, its PVs are queued, except those that are backing
 	// off. A PV with the verdict AwaitDelay must see that change, so it doesn't count as backing off.
-	backingOff := next == loop.Requeue() && judged.Action != guard.AwaitDelay
+	backingOff := next == loop.Requeue() && judged.Action != deleteguard.AwaitDelay
 
 	c.states.update(pv.UID, pv.Name, func(s *state) {
 		s.gaugeStatus = status
 		s.backingOff = backingOff
 		s.askedAt = time.Time{} // A check of the caches from before this wait won't count after it.
-		if judged.Action != guard.AwaitSidecar {
+		if judged.Action != deleteguard.AwaitSidecar {
 			s.waitingSince = time.Time{}
 		}
 	})
@@ -70,11 +70,11 @@ func (c *Controller) handleWait(ctx context.Context, pv *corev1.PersistentVolume
 }
 
 // gaugeStatusOfWait returns how the Prometheus gauges count a volume that waits.
-func gaugeStatusOfWait(verdict guard.Verdict, inDelay bool) gaugeStatus {
+func gaugeStatusOfWait(verdict deleteguard.Verdict, inDelay bool) gaugeStatus {
 	switch {
 	case verdict.Failing:
 		return failing
-	case verdict.Action == guard.AwaitDelay, inDelay:
+	case verdict.Action == deleteguard.AwaitDelay, inDelay:
 		return delayed
 	}
 	return inProgress
@@ -102,8 +102,8 @@ func (c *Controller) setAwaited(pv *corev1.PersistentVolume, object types.UID) {
 func (c *Controller) requeueForWait(pv *corev1.PersistentVolume, judged judgement) loop.Result {
 	// The deleter gets no informer events for a hand-written NFS PV.
 	hasStaticNFSTwin := judged.Twin != nil && judged.Twin.Directory.Family == directory.StaticNFS
-	endsWithoutEvent := judged.Action == guard.AwaitSidecar || // Other work of this process has to end.
-		judged.Reason == guard.ReasonRebind || // A pending PVC may lose its chance to get the volume back.
+	endsWithoutEvent := judged.Action == deleteguard.AwaitSidecar || // Other work of this process has to end.
+		judged.Reason == deleteguard.ReasonRebind || // A pending PVC may lose its chance to get the volume back.
 		hasStaticNFSTwin
 
 	switch {
@@ -119,8 +119,8 @@ func (c *Controller) requeueForWait(pv *corev1.PersistentVolume, judged judgemen
 
 // hasChangedInCache reports whether the twin with that UID has changed in the cache, or has left it.
 // judgedTwins must come from the cache too, because the cache may be behind the API server.
-func (c *Controller) hasChangedInCache(uid types.UID, judgedTwins []*guard.Twin) bool {
-	return slices.ContainsFunc(judgedTwins, func(twin *guard.Twin) bool {
+func (c *Controller) hasChangedInCache(uid types.UID, judgedTwins []*deleteguard.Twin) bool {
+	return slices.ContainsFunc(judgedTwins, func(twin *deleteguard.Twin) bool {
 		if twin.PV == nil || twin.PV.UID != uid {
 			return false
 		}
@@ -146,12 +146,12 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 		event = provisioning.EventDeleteFailed(verdict.Cause)
 	case verdict.InOwnDelay(): // Package protector records a more detailed event about the delay.
 		return
-	case verdict.Action == guard.AwaitSidecar && c.trackQuietWait(pv): // A short wait is normal.
+	case verdict.Action == deleteguard.AwaitSidecar && c.trackQuietWait(pv): // A short wait is normal.
 		return
 	}
 
 	pvState := c.states.get(pv.UID)
-	needsRepair := verdict.Action == guard.AwaitCluster || verdict.Failing
+	needsRepair := verdict.Action == deleteguard.AwaitCluster || verdict.Failing
 	isReminderDue := needsRepair && time.Since(pvState.reportedAt) >= remindEvery
 	if pvState.reportedWait != event.Message || isReminderDue {
 		pvState = c.states.update(pv.UID, pv.Name, func(s *state) {

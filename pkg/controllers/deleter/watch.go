@@ -10,10 +10,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
 )
 
 // This file has the informer event handlers, which fill the workqueues. In each handler, the old
@@ -24,8 +24,8 @@ import (
 // With --node-deployment, it doesn't queue the deletions of other nodes.
 func (c *Controller) onPV(oldPV, newPV *corev1.PersistentVolume) {
 	c.followUnprotected(oldPV, newPV)
-	wasRetained := oldPV != nil && guard.Retains(oldPV)
-	if newPV != nil && guard.Retains(newPV) && !wasRetained {
+	wasRetained := oldPV != nil && deleteguard.Retains(oldPV)
+	if newPV != nil && deleteguard.Retains(newPV) && !wasRetained {
 		c.onRetained(newPV)
 	}
 

@@ -29,10 +29,10 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -86,7 +86,7 @@ type driverCall struct {
 
 // TestMain makes the times of retries exact.
 func TestMain(m *testing.M) {
-	jitter.Disable()
+	loop.DisableJitter()
 	m.Run()
 }
 
@@ -256,10 +256,10 @@ func (w *world) OnOperationChange(f func(types.UID))              { w.operationC
 func (*world) UpcomingVolumes(provisioning.BackingVolume, types.UID) []provisioning.BackingVolume {
 	return nil
 }
-func (w *world) ClearForDeletion(types.UID, string) bool               { return !w.recorded.Load() }
-func (*world) ClearForRetention(*corev1.PersistentVolume) error        { return nil }
-func (*world) Clones(*corev1.ObjectReference, time.Time) []guard.Clone { return nil }
-func (*world) Circumstances(types.UID) rebind.Circumstances            { return rebind.Circumstances{} }
+func (w *world) ClearForDeletion(types.UID, string) bool                     { return !w.recorded.Load() }
+func (*world) ClearForRetention(*corev1.PersistentVolume) error              { return nil }
+func (*world) Clones(*corev1.ObjectReference, time.Time) []deleteguard.Clone { return nil }
+func (*world) Circumstances(types.UID) rebind.Circumstances                  { return rebind.Circumstances{} }
 
 func (w *world) AwaitRecords(ctx context.Context) {
 	if left := time.Until(w.began.Add(w.recordsTake)); left > 0 {

@@ -16,7 +16,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
 )
 
 // component is the controller's name in the metric of panics.
@@ -62,7 +61,7 @@ type Config struct {
 	// a rate limiter of its own, so that the cleanup of many nodes does not delay provisioning.
 	Client kubernetes.Interface
 	// Clock is the API server's clock, by which delete delays are counted.
-	Clock *serverclock.Clock
+	Clock *cluster.ServerClock
 	// Recorder writes events on claims and PersistentVolumes.
 	Recorder record.EventRecorder
 	// Driver is the name of the CSI driver.

@@ -18,7 +18,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -399,7 +399,7 @@ func TestRunStartsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{T: t, client: fakeapi.New(waiting(1, "lost")), recorder: record.NewFakeRecorder(10)}
 		var err error
-		if s.c, err = New(Config{Cache: s, Client: s.client, Clock: &serverclock.Clock{}, Recorder: s.recorder, Driver: testDriver}); err != nil {
+		if s.c, err = New(Config{Cache: s, Client: s.client, Clock: &cluster.ServerClock{}, Recorder: s.recorder, Driver: testDriver}); err != nil {
 			t.Fatal(err)
 		}
 		for range 3 {
@@ -422,7 +422,7 @@ func TestRunStartsAgain(t *testing.T) {
 
 func TestNewChecksItsConfig(t *testing.T) {
 	t.Parallel()
-	good := Config{Cache: &scene{}, Client: fakeapi.New(), Clock: &serverclock.Clock{}, Recorder: record.NewFakeRecorder(1), Driver: testDriver}
+	good := Config{Cache: &scene{}, Client: fakeapi.New(), Clock: &cluster.ServerClock{}, Recorder: record.NewFakeRecorder(1), Driver: testDriver}
 	for name, edit := range map[string]func(*Config){
 		"no cache":         func(c *Config) { c.Cache = nil },
 		"no client":        func(c *Config) { c.Client = nil },

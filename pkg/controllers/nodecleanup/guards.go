@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // The checks in package guard keep a PersistentVolume from being deleted too early. Some of them also
@@ -20,17 +20,17 @@ import (
 
 // judge asks the guards whether the PersistentVolume may be removed. claim is the PVC that its
 // claimRef names, and is nil if that doesn't exist or wasn't read.
-func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeClaim) guard.Verdict {
-	volume := provisioning.BackingVolume{Name: released.pv.Name, PV: released.pv, Claim: guard.ClaimOf(released.pv)}
+func (c *Controller) judge(released releasedPV, claim *corev1.PersistentVolumeClaim) deleteguard.Verdict {
+	volume := provisioning.BackingVolume{Name: released.pv.Name, PV: released.pv, Claim: deleteguard.ClaimOf(released.pv)}
 	volume.Class = c.cfg.Cache.Class(storagehelpers.GetPersistentVolumeClass(released.pv))
 
-	objects := guard.Objects{
+	objects := deleteguard.Objects{
 		Settings:      provisioning.Settings{Driver: c.cfg.Driver, InTree: c.cfg.InTree, DeleteDelay: c.cfg.DeleteDelay},
 		Claim:         func(_, _ string) *corev1.PersistentVolumeClaim { return claim },
 		Asking:        c.cfg.Cache.ClaimsAskingFor,
 		AttachmentsOf: c.cfg.Cache.AttachmentsOf,
 		// Complete adds the delete delay, and the extra wait that makes up for a fast local clock.
-		Complete: func(f *guard.PVFacts) {
+		Complete: func(f *deleteguard.PVFacts) {
 			f.Delay = f.Settings.DeletionDelay(released.pv, volume.Class, released.seen)
 			f.Postponement = c.cfg.Clock.Postponement(released.pv, released.seen, f.Now)
 		},
@@ -44,13 +44,13 @@ func (c *Controller) isCandidate(released releasedPV) bool {
 	verdict := c.judge(released, nil)
 	// A VolumeAttachment doesn't rule the PV out yet. The attachments of a lost node disappear without
 	// our help, and the grace period can already run in the meantime.
-	return verdict.Action == guard.Delete || verdict.Attachment != nil
+	return verdict.Action == deleteguard.Delete || verdict.Attachment != nil
 }
 
 // mayRemove reports whether the guards permit the removal of a PersistentVolume. The caller has just
 // read the PV from the API server, and mayRemove reads its claim from there too.
 func (c *Controller) mayRemove(ctx context.Context, live releasedPV) (bool, error) {
-	name := guard.ClaimOf(live.pv)
+	name := deleteguard.ClaimOf(live.pv)
 	claim, err := c.cfg.Client.CoreV1().PersistentVolumeClaims(name.Namespace).Get(ctx, name.Name, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
@@ -58,5 +58,5 @@ func (c *Controller) mayRemove(ctx context.Context, live releasedPV) (bool, erro
 	case err != nil:
 		return false, fmt.Errorf("read PVC %s: %w", name, err)
 	}
-	return c.judge(live, claim).Action == guard.Delete, nil
+	return c.judge(live, claim).Action == deleteguard.Delete, nil
 }

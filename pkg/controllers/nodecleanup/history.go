@@ -5,7 +5,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
 )
 
 // candidate is a PVC or PV that has to be cleaned up if its node stays lost for a grace period.

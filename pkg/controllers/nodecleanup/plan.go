@@ -10,9 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // names are the provisioner names by which the cleanup recognizes the driver's PVCs and PVs.
@@ -75,7 +74,7 @@ func queriesFor(pv *corev1.PersistentVolume, driver string) ([]nodeQuery, error)
 	}
 
 	// The node that provisioned the volume may still exist, but have lost its topology labels.
-	if node := nodelocal.ProvisionedOn(pv, driver); node != "" {
+	if node := volume.ProvisionedOn(pv, driver); node != "" {
 		queries = append(queries, nodeQuery{fields: fields.OneTermEqualSelector(metav1.ObjectNameField, node).String()})
 	}
 	return queries, nil

@@ -14,10 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // These are the reasons of the events on PVCs and PVs that are cleaned up because their node is lost.
@@ -158,7 +158,7 @@ func (c *Controller) removeSelectedNode(
 // cleanUpPV removes a PV whose nodes are all gone. It returns errors of node reads, and logs others.
 func (r *round) cleanUpPV(ctx context.Context, released releasedPV) error {
 	pv := released.pv
-	ctx = pvlog.NewContext(ctx, pv, handleOf(pv))
+	ctx = shared.LogContext(ctx, pv, handleOf(pv))
 
 	queries, err := queriesFor(pv, r.cfg.Driver)
 	if err != nil {

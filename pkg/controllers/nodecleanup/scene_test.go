@@ -20,9 +20,8 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/serverclock"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -31,7 +30,7 @@ import (
 type scene struct {
 	*testing.T
 	client   *fakeapi.Server
-	clock    serverclock.Clock
+	clock    cluster.ServerClock
 	recorder *record.FakeRecorder
 	logger   klog.Logger
 	c        *Controller

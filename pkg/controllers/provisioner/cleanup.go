@@ -9,18 +9,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 )
 
 // This file has every way in which the provisioner deletes a leftover, which is a volume that was
-// never bound to a claim. guard.Leftover.Judge decides whether a leftover may be deleted.
+// never bound to a claim. deleteguard.Leftover.Judge decides whether a leftover may be deleted.
 // TestEveryDeletionAsksTheJudge checks that each of these functions calls Judge.
 //
 //   - cleanUpUnusable deletes a volume that doesn't fit its request.
@@ -44,14 +44,14 @@ func (c *Controller) cleanUpUnusable(
 	ctx context.Context, p *pass, call provisioning.Call, flaw error,
 ) provisioning.Input {
 	op := p.operation()
-	leftover := guard.Leftover{
-		Kind:               guard.Unusable,
+	leftover := deleteguard.Leftover{
+		Kind:               deleteguard.Unusable,
 		Operation:          op,
 		Handle:             p.handle,
 		Flaw:               flaw,
 		NameMayBeTruncated: c.sharing.NameMayBeTruncated(op.Plan, p.handle),
 	}
-	if leftover.Judge() != guard.Erase {
+	if leftover.Judge() != deleteguard.Erase {
 		return c.keepUnusable(ctx, p, leftover) // The volume may hold somebody else's data.
 	}
 
@@ -70,11 +70,11 @@ func (c *Controller) cleanUpUnsaved(ctx context.Context, p *pass, action provisi
 		return nil
 	}
 
-	leftover := leftoverOf(s, guard.Rejected)
+	leftover := leftoverOf(s, deleteguard.Rejected)
 	if action.Extra { // The claim has got another volume.
-		leftover.Kind = guard.Extra
+		leftover.Kind = deleteguard.Extra
 	}
-	if leftover.Judge() != guard.Erase {
+	if leftover.Judge() != deleteguard.Erase {
 		return c.sharing.KeepUnneeded(ctx, leftover) // The volume may hold somebody else's data.
 	}
 
@@ -109,8 +109,8 @@ func (c *Controller) saveUnclaimed(ctx context.Context, p *pass, s provisioning.
 	}
 
 	// Unless the reclaim policy is Retain, saving the PersistentVolume gets the volume deleted.
-	wouldBeDeleted := !guard.Retains(s.ToSave(orphaned))
-	if wouldBeDeleted && leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase {
+	wouldBeDeleted := !deleteguard.Retains(s.ToSave(orphaned))
+	if wouldBeDeleted && leftoverOf(s, deleteguard.Unclaimed).Judge() != deleteguard.Erase {
 		return c.sharing.KeepUnlessSaved(ctx, s)
 	}
 
@@ -129,11 +129,11 @@ func isEmpty(s provisioning.Unsaved) bool {
 
 // mayHoldData reports whether somebody may have written to the volume, although it has no PersistentVolume.
 func mayHoldData(s provisioning.Unsaved) bool {
-	return s.Progress.Unattended || leftoverOf(s, guard.Unclaimed).Judge() != guard.Erase
+	return s.Progress.Unattended || leftoverOf(s, deleteguard.Unclaimed).Judge() != deleteguard.Erase
 }
 
 // keepUnusable ends the operation without deleting its volume.
-func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.Leftover) provisioning.Input {
+func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover deleteguard.Leftover) provisioning.Input {
 	standing := provisioning.Living
 	// The operation is orphaned if its claim no longer needs the volume. The operation may know
 	// that before the cache does, because a new leader reads the claim from the API server.
@@ -149,12 +149,12 @@ func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover guard.L
 	return input
 }
 
-func leftoverOf(s provisioning.Unsaved, kind guard.LeftoverKind) guard.Leftover {
-	return guard.Leftover{Kind: kind, Operation: s.Operation, Handle: s.Handle}
+func leftoverOf(s provisioning.Unsaved, kind deleteguard.LeftoverKind) deleteguard.Leftover {
+	return deleteguard.Leftover{Kind: kind, Operation: s.Operation, Handle: s.Handle}
 }
 
 // deleteWithRetries tries deleteUnused up to cleanupTries times, without a pause in between.
-func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Leftover, secret *corev1.Secret) error {
+func (c *Controller) deleteWithRetries(ctx context.Context, leftover deleteguard.Leftover, secret *corev1.Secret) error {
 	for try := 1; ; try++ {
 		called, err := c.deleteUnused(ctx, leftover, secret)
 		if err == nil || !called || ctx.Err() != nil || try == cleanupTries {
@@ -166,7 +166,7 @@ func (c *Controller) deleteWithRetries(ctx context.Context, leftover guard.Lefto
 // deleteUnused calls DeleteVolume after checking that no other volume uses the data. called is
 // false if that check fails.
 func (c *Controller) deleteUnused(
-	ctx context.Context, leftover guard.Leftover, secret *corev1.Secret,
+	ctx context.Context, leftover deleteguard.Leftover, secret *corev1.Secret,
 ) (called bool, err error) {
 	plan := leftover.Operation.Plan
 	target := c.sharing.VolumeOf(plan, leftover.Handle)

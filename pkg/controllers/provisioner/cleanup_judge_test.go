@@ -18,7 +18,7 @@ func TestEveryDeletionAsksTheJudge(t *testing.T) {
 	t.Parallel()
 	uses := usesByName(t)
 	asksJudge := func(exit *ast.IfStmt) bool {
-		return strings.HasSuffix(types.ExprString(exit.Cond), ".Judge() != guard.Erase")
+		return strings.HasSuffix(types.ExprString(exit.Cond), ".Judge() != deleteguard.Erase")
 	}
 	// The ordinary path may save a PersistentVolume once it has sent orphans to the cleanup.
 	divertsOrphans := func(exit *ast.IfStmt) bool { return types.ExprString(exit.Cond) == "standing == provisioning.Orphaned" }
@@ -28,7 +28,7 @@ func TestEveryDeletionAsksTheJudge(t *testing.T) {
 		"PersistentVolumes": func(exit *ast.IfStmt) bool { return asksJudge(exit) || divertsOrphans(exit) },
 	} {
 		if path := unprotectedPath(uses, []string{sink}, protects); path != nil {
-			t.Errorf("guard.Leftover is not asked on the path %s", strings.Join(path, " <- "))
+			t.Errorf("deleteguard.Leftover is not asked on the path %s", strings.Join(path, " <- "))
 		}
 	}
 }

@@ -12,13 +12,13 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodelabel"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/rebinder"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/sources"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelabel"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
 // VolumeDriver creates and deletes volumes through the CSI driver. Each call has its own deadline

@@ -8,11 +8,11 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/backoff"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 

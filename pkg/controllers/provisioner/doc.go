@@ -122,9 +122,9 @@
 // PV is known to look after that data. These are the main cases:
 //
 //   - If the class reuses directories or access points, row 3 ends the operation without a further call
-//     (endOfOrphan in retry_create.go, guard/orphan.go). A repeat could overwrite existing files.
+//     (endOfOrphan in retry_create.go, deleteguard/orphan.go). A repeat could overwrite existing files.
 //   - If the handle is named after a parameter or the PVC, the storage may be older than the request. Row 8
-//     then saves no PV, unless that would have Retain (saveUnclaimed, guard/leftover.go).
+//     then saves no PV, unless that would have Retain (saveUnclaimed, deleteguard/leftover.go).
 //   - If another PV has the handle, row 8 saves none either.
 //
 // A restart loses little. The Lease has the request, the fields of the future PV, and Progress, so the 24
@@ -168,7 +168,7 @@
 //   - sources and sourceLimiter (internal/sources) handle a claim with a data source.
 //   - rebinder (internal/rebinder) gives a recreated claim its earlier volume.
 //   - pauses (internal/infeasible) delays a request that can't succeed without a change.
-//   - causes (pkg/internal/causes) waits for a missing object that the request needs.
+//   - causes (pkg/controllers/provisioner/internal/causes) waits for a missing object that the request needs.
 //
 // config.go and controller.go are the wiring, internal/claimstate holds the states, and
 // peers.go answers other controllers. log.go, metrics.go and metrics_reports.go provide logs,

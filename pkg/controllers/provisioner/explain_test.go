@@ -14,10 +14,10 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/explain"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodedeployment"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/explain"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 

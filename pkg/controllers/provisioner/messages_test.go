@@ -13,9 +13,9 @@ import (
 	"k8s.io/klog/v2/ktesting"
 	"k8s.io/klog/v2/textlogger"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/explain"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/locate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/explain"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
 )
 
 // reportsPerReason is the maximum number of volumes that latestReports names for each reason.

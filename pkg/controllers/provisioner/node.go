@@ -15,16 +15,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // This file has the rules for a claim's selected node: which instance serves the claim when the
@@ -186,7 +185,7 @@ func (c *Controller) endOnLostNode(ctx context.Context, op provisioning.Operatio
 	node := op.Plan.SelectedNode
 	orphanedSince := op.Progress.OrphanedSince
 	isOverdue := !orphanedSince.IsZero() && time.Since(orphanedSince) >= lostNodeGrace
-	if !isOverdue || !nodelocal.IsSegmentOf(op.Plan.FirstTopology(), node) || c.reader.Topologies == nil {
+	if !isOverdue || !volume.IsSegmentOfNode(op.Plan.FirstTopology(), node) || c.reader.Topologies == nil {
 		return nil
 	}
 

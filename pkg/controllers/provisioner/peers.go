@@ -9,14 +9,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 )
 
 // This file answers the questions that the deleter, clone protection and the event recorder have
@@ -29,7 +29,7 @@ func (c *Controller) AwaitRecords(ctx context.Context) { c.operations.Ready(ctx)
 
 // Clones tells the deleter which operations of this or an earlier process are cloning the volume of
 // sourceClaim. releasedAt is when that volume was released. Clones is safe for concurrent use.
-func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time.Time) (clones []guard.Clone) {
+func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time.Time) (clones []deleteguard.Clone) {
 	// Read the operations of earlier processes first. When such an operation is resumed, it gets a
 	// state before it is dropped from Recovered, so this order can't miss it.
 	plans := c.states.Recovered.PlansFromUID(sourceClaim.UID)
@@ -38,7 +38,7 @@ func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time
 			continue
 		}
 
-		clone := guard.Clone{Claim: claimstate.NameOf(plan.Claim)}
+		clone := deleteguard.Clone{Claim: claimstate.NameOf(plan.Claim)}
 		caughtUp := c.cache.CaughtUp(cluster.Claims)
 		if claim := c.informers.ClaimByUID(plan.Claim.UID); claimstate.IsBoundOrDeleted(claim) &&
 			(claim != nil || caughtUp) {
@@ -49,7 +49,7 @@ func (c *Controller) Clones(sourceClaim *corev1.ObjectReference, releasedAt time
 		clones = append(clones, clone)
 	}
 
-	slices.SortFunc(clones, func(a, b guard.Clone) int { return strings.Compare(a.Claim.String(), b.Claim.String()) })
+	slices.SortFunc(clones, func(a, b deleteguard.Clone) int { return strings.Compare(a.Claim.String(), b.Claim.String()) })
 	return clones
 }
 

@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 

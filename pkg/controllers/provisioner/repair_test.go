@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -22,7 +22,7 @@ func withJitter(t *testing.T, seeds uint64, edit func(*setup), test func(w *worl
 	t.Helper()
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Cleanup(jitter.Seed(seed))
+			t.Cleanup(loop.SeedJitter(seed))
 			t.Run("world", func(t *testing.T) {
 				inWorld(t, edit, func(_ *testing.T, w *world) {
 					w.silent = true

@@ -11,10 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/nodelocal"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/text"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // report tells the administrator to look in the storage system for a volume that an operation may
@@ -84,7 +83,7 @@ func (c *Controller) recordEvent(p *pass, event provisioning.Event) {
 	}
 
 	if lease := c.operations.LeaseOf(p.uid); lease != nil {
-		event.Message = notice.Failure(p.operation().Plan.VolumeName(), event.Message)
+		event.Message = provisioning.FailureNotice(p.operation().Plan.VolumeName(), event.Message)
 		c.events.Record(lease, event)
 	}
 }
@@ -119,18 +118,18 @@ func (c *Controller) nodeOf(pv *corev1.PersistentVolume) string {
 		return c.node
 	}
 	// Any node may remove the finalizer, and then reports a volume that another node has created.
-	return nodelocal.ProvisionedOn(pv, c.settings.Driver)
+	return volume.ProvisionedOn(pv, c.settings.Driver)
 }
 
 // logReport logs and counts a report, and returns the message of the event that the caller must record.
 func (c *Controller) logReport(
 	logger klog.Logger, r provisioning.Report, reported reportedVolume, selectedNode string,
-) notice.Report {
+) provisioning.ReportNotice {
 	logger.Error(errors.New(r.Event.Message), "Look for a volume in the storage system",
 		"driver", c.settings.Driver, "volume", reported.name, "class", reported.class,
 		"node", cmp.Or(c.node, selectedNode), "reason", r.Reason)
 	c.metrics.latestReports.add(r.Reason, reported)
 	c.metrics.reported.WithLabelValues(string(r.Reason)).Inc()
 
-	return notice.Report{Reason: string(r.Reason), Volume: reported.name, Driver: c.settings.Driver, Text: r.Event.Message}
+	return provisioning.ReportNotice{Reason: string(r.Reason), Volume: reported.name, Driver: c.settings.Driver, Text: r.Event.Message}
 }

@@ -7,10 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/notice"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -33,7 +32,7 @@ func (c *Controller) askHistory(
 		// The claim is usually gone, so the plugin looks for the cause on the Lease.
 		event := provisioning.EventFailed(fmt.Errorf(
 			"waiting to learn whether its PersistentVolume has existed while no sidecar was watching: %w", cause))
-		event.Message = notice.Failure(q.PV, event.Message)
+		event.Message = provisioning.FailureNotice(q.PV, event.Message)
 		if lease := c.operations.LeaseOf(q.ClaimUID); lease != nil {
 			c.events.Record(lease, event)
 		}

@@ -8,9 +8,9 @@ import (
 	snapfake "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned/fake"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -72,6 +72,6 @@ func unsaved(claim *corev1.PersistentVolumeClaim, pvName, handle string) provisi
 
 // TestMain makes the times of retries exact. A test of how long a claim waits must use withJitter.
 func TestMain(m *testing.M) {
-	jitter.Disable()
+	loop.DisableJitter()
 	m.Run()
 }

@@ -20,7 +20,7 @@ import (
 	corev1client "k8s.io/client-go/kubernetes/typed/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
 )

@@ -22,10 +22,10 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/klog/v2/ktesting"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/secretcache"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/history"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/secretcache"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )

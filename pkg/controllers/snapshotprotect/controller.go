@@ -14,11 +14,10 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/jitter"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/source"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/source"
 )
 
 const (
@@ -89,7 +88,7 @@ func (c *Controller) Run(stop, work context.Context) error {
 	if c.cfg.Spread > 0 {
 		select {
 		case <-stop.Done():
-		case <-time.After(jitter.Between(0, c.cfg.Spread)):
+		case <-time.After(loop.JitterBetween(0, c.cfg.Spread)):
 		}
 	}
 

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/protolist"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/protolist"
 )
 
 // acceptMetadata is the Accept header that asks the API server to list only the metadata of the

@@ -14,14 +14,14 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodedeployment"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/nodedeployment"
-	"github.com/csi-sidecars/external-provisioner/pkg/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-	"github.com/csi-sidecars/external-provisioner/pkg/topology"
-	"github.com/csi-sidecars/external-provisioner/pkg/trace"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
 // Setup is the configuration of both controllers. Fields that are optional in the controllers are optional here.

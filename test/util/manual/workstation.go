@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/preflight"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/check"
 	"github.com/csi-sidecars/external-provisioner/test/deploy"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -110,13 +110,13 @@ func (ws *Workstation) Run(command string) string {
 var twoAnswers = regexp.MustCompile(`\nIs it set up to work\? +(\w+).*\nWill it be crash-safe\? +(\w+)`)
 
 // Check runs a check command, compares its answers and its exit code, and returns its output.
-func (ws *Workstation) Check(command string, works, crashSafe preflight.Verdict) string {
+func (ws *Workstation) Check(command string, works, crashSafe check.Verdict) string {
 	ws.t.Helper()
 	code, output := ws.Try(command)
 	if got := twoAnswers.FindStringSubmatch(output); got == nil || got[1] != string(works) || got[2] != string(crashSafe) {
 		ws.t.Fatalf("want the answers %s and %s", works, crashSafe)
 	}
-	if want := map[preflight.Verdict]int{preflight.No: 1, preflight.Partly: 1}[works]; code != want {
+	if want := map[check.Verdict]int{check.No: 1, check.Partly: 1}[works]; code != want {
 		ws.t.Errorf("exit code %d, want %d", code, want)
 	}
 	return output

@@ -11,8 +11,8 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/klog/v2"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // kube-controller-manager may poll each released PersistentVolume (PV) that waits for its delete delay.
@@ -61,7 +61,7 @@ func (p *Protector) watchBacklog(ctx context.Context) {
 		p.refreshServerVersion(ctx)
 		waiting := p.pvsInDelay()
 		recheck = nil
-		if len(waiting) > guard.MaxPolled {
+		if len(waiting) > deleteguard.MaxPolled {
 			recheck = time.After(backlogRecheck)
 			p.warnOfBacklog(ctx, p.filterPolled(waiting))
 		}
@@ -110,7 +110,7 @@ func (p *Protector) pvsInDelay() (waiting []*corev1.PersistentVolume) {
 func (p *Protector) filterPolled(waiting []*corev1.PersistentVolume) []*corev1.PersistentVolume {
 	server := p.backlog.server.Load()
 	return slices.DeleteFunc(waiting, func(pv *corev1.PersistentVolume) bool {
-		return !guard.IsPolled(server, p.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
+		return !deleteguard.IsPolled(server, p.cache.Claim(pv.Spec.ClaimRef.Namespace, pv.Spec.ClaimRef.Name) != nil)
 	})
 }
 
@@ -122,7 +122,7 @@ func (p *Protector) CountPolled() float64 {
 
 // warnOfBacklog records a warning on each volume beyond the limit that has none yet, and on the pod.
 func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.PersistentVolume) {
-	if len(polled) <= guard.MaxPolled {
+	if len(polled) <= deleteguard.MaxPolled {
 		p.backlog.warnPodAt = time.Time{}
 		return
 	}
@@ -131,18 +131,18 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 		Type:            corev1.EventTypeWarning,
 		Reason:          "TooManyDelayedVolumes",
 		FromProvisioner: true,
-		Message:         "Too many delayed deletions: " + guard.TooManyPolled(len(polled)),
+		Message:         "Too many delayed deletions: " + deleteguard.TooManyPolled(len(polled)),
 	}
 
 	// The volumes beyond the limit are those that were released last. Each node warns only about its own.
 	slices.SortStableFunc(polled, func(a, b *corev1.PersistentVolume) int {
 		return p.ReleasedAt(a).Compare(p.ReleasedAt(b))
 	})
-	surplus := slices.DeleteFunc(polled[guard.MaxPolled:], p.reader.OnOtherNode)
+	surplus := slices.DeleteFunc(polled[deleteguard.MaxPolled:], p.reader.OnOtherNode)
 	if len(surplus) > 0 && !time.Now().Before(p.backlog.warnPodAt) {
 		p.backlog.warnPodAt = time.Now().Add(backlogRepeat)
 		klog.FromContext(ctx).Error(nil, "Too many volumes are waiting for their delete delay",
-			"volumes", len(polled), "advice", guard.PolledAdvice)
+			"volumes", len(polled), "advice", deleteguard.PolledAdvice)
 		if pod := p.pod; pod != nil {
 			p.events.Record(&corev1.Pod{
 				Namespace: pod.Namespace,

@@ -11,9 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // This file says which delete delay applies to a PersistentVolume (PV), and from when it counts. The
@@ -21,7 +21,7 @@ import (
 
 // AddDelay completes the facts about a released volume with its delete delay. Annotations that the
 // PV still has to get count as if it had them.
-func (p *Protector) AddDelay(facts *guard.PVFacts) {
+func (p *Protector) AddDelay(facts *deleteguard.PVFacts) {
 	pv := facts.Volume.PV
 	pvState := p.states.get(pv.UID)
 	if annotated := pvState.applyTo(pv, facts.Volume.Class); annotated != pv {

@@ -10,13 +10,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // changeFinalizer adds, removes or keeps the sidecar's finalizer on a PersistentVolume (PV), and
@@ -108,7 +108,7 @@ func (p *Protector) checkRecordCleared(logger klog.Logger, pv *corev1.Persistent
 // unless a Bound PV has the same data.
 func (p *Protector) reportUnbound(ctx context.Context, pv *corev1.PersistentVolume) {
 	v := p.reader.VolumeOf(pv)
-	if holder, found := guard.BoundHolder(v, p.reader.Sharing(v)); found {
+	if holder, found := deleteguard.BoundHolder(v, p.reader.Sharing(v)); found {
 		klog.FromContext(ctx).Info("Removed the PersistentVolume without its volume",
 			"reason", "PersistentVolume "+holder.Name+" has its data")
 		return
@@ -118,6 +118,6 @@ func (p *Protector) reportUnbound(ctx context.Context, pv *corev1.PersistentVolu
 	if v.Directory.Known {
 		event.Message += fmt.Sprintf(" or its directory, %q", v.Directory)
 	}
-	event.Message += guard.ReuseWarning(v)
-	p.provisioner.ReportPV(ctx, pv, guard.ReasonForKept(v), event)
+	event.Message += deleteguard.ReuseWarning(v)
+	p.provisioner.ReportPV(ctx, pv, deleteguard.ReasonForKept(v), event)
 }

@@ -10,11 +10,11 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter/internal/sharedread"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
-	"github.com/csi-sidecars/external-provisioner/pkg/events"
-	"github.com/csi-sidecars/external-provisioner/pkg/lookup"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 

@@ -9,17 +9,16 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/delay"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvlog"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
 )
 
 // sync brings the finalizer and the annotations of a PersistentVolume (PV) up to date. Each write
@@ -31,7 +30,7 @@ func (p *Protector) sync(ctx context.Context, name string) loop.Result {
 		return loop.Done()
 	}
 	defer p.forgetIfDeleted(pv)
-	ctx = pvlog.NewContext(ctx, pv, p.reader.HandleOf(pv))
+	ctx = shared.LogContext(ctx, pv, p.reader.HandleOf(pv))
 
 	if next := p.protect(ctx, pv); next != loop.Done() {
 		return next
@@ -132,7 +131,7 @@ func (p *Protector) removeStaleOptOut(ctx context.Context, pv *corev1.Persistent
 	if !isStale || p.reader.OnOtherNode(pv) {
 		return loop.Done()
 	}
-	if _, err := pvpatch.Apply(ctx, p.background, pv.Name, patch); err != nil {
+	if _, err := shared.ApplyPatch(ctx, p.background, pv.Name, patch); err != nil {
 		klog.FromContext(ctx).V(2).Info("Cannot remove an opt-out that no longer applies, trying again",
 			"reason", err.Error())
 		return loop.Requeue()

@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/cache"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/attributesclass"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -25,7 +25,7 @@ func (p *Pauses) attributesOrSecretChanged(ctx context.Context, state provisioni
 	claim := state.Plan.Claim.UID
 	if vac := state.Plan.VAC; vac != nil {
 		read := func() (metav1.Object, error) {
-			return attributesclass.Get(ctx, p.reader.Client, vac.Name)
+			return cluster.GetAttributesClass(ctx, p.reader.Client, vac.Name)
 		}
 		if changed := p.versions.changed(claim, vac.Name, vac.ResourceVersion, read); changed {
 			return true

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 )
 
 // uncachedFor is the minimum time for which a deleted claim's PV is remembered, in case the cache lags.
@@ -167,7 +167,7 @@ func (m *memory) forgetReleased(pv *corev1.PersistentVolume) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	name := guard.ClaimOf(pv)
+	name := deleteguard.ClaimOf(pv)
 	if known := m.uncached[name]; known.name == pv.Name && known.claim == pv.Spec.ClaimRef.UID {
 		delete(m.uncached, name)
 	}

@@ -12,16 +12,16 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/apierr"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/pvpatch"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/rebind"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
-	"github.com/csi-sidecars/external-provisioner/pkg/wellknown"
 )
 
 // This file gives a pending claim the volume of an earlier claim with the same name. Such volumes
@@ -197,13 +197,13 @@ func (r *Rebinder) bindEarlier(
 		return r.awaitVolumeNode(ctx, claim, pv)
 	}
 
-	_, err := pvpatch.Apply(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
+	_, err := shared.ApplyPatch(ctx, r.reader.Client, pv.Name, rebind.BindPatch(pv, claim))
 	// Unless the API server has clearly rejected the patch, the volume may now be reserved.
 	if mayHaveArrived := !apierr.Refused(err) && !apierrors.IsConflict(err); mayHaveArrived {
 		r.memory.update(claim.UID, func(w *watchedClaim) { w.reservedPV = pv })
 	}
 
-	switch lacksPermission := pvpatch.LacksPermission(ctx, r.pvAccess, err); {
+	switch lacksPermission := shared.LacksPermission(ctx, r.pvAccess, err); {
 	case lacksPermission:
 		return r.rebindFailed(ctx, claim, errNoPatchRight(claim, pv, err))
 	case apierrors.IsForbidden(err):
@@ -259,7 +259,7 @@ func (r *Rebinder) passOver(ctx context.Context, claim *corev1.PersistentVolumeC
 			continue
 		}
 		// The patch also fails if another process has just given the volume to this claim.
-		_, err := pvpatch.Apply(ctx, r.reader.Client, v.PV.Name, rebind.OptOutPatch(v.PV))
+		_, err := shared.ApplyPatch(ctx, r.reader.Client, v.PV.Name, rebind.OptOutPatch(v.PV))
 		if apierrors.IsForbidden(err) {
 			r.warnOnce(claim, v.PV, eventNotExcluded(v.PV, err))
 		} else if err != nil {

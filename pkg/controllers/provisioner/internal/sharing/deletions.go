@@ -9,13 +9,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/deletions"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/hint"
-	"github.com/csi-sidecars/external-provisioner/pkg/loop"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -131,7 +131,7 @@ func (c *Checker) inheritedDeletions(ctx context.Context, v provisioning.Backing
 	// Only the last volume of a directory gets a DeleteVolume call. The others leave the directory
 	// to that volume, so no claim needs to wait for them.
 	return slices.DeleteFunc(deletable, func(candidate provisioning.BackingVolume) bool {
-		return !guard.IsLast(candidate, allSharing)
+		return !deleteguard.IsLast(candidate, allSharing)
 	}), err
 }
 

@@ -9,9 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // This file finds the holders of a volume's data: other volumes with the same handle or directory,
@@ -105,7 +105,7 @@ func (c *Checker) holderOfData(ctx context.Context, plan *provisioning.Plan, han
 	others, _ := c.reader.CurrentSharing(ctx, v)
 	var doubtful dataHolder
 	for _, other := range others {
-		if guard.HoldsData(other, v) {
+		if deleteguard.HoldsData(other, v) {
 			return dataHolder{pvName: other.Name, certain: true}
 		}
 		doubtful.pvName = other.Name

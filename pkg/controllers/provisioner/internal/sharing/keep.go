@@ -7,20 +7,20 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/guard"
-	"github.com/csi-sidecars/external-provisioner/pkg/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
 // This file handles leftovers that must be kept. A leftover is a volume that CreateVolume has returned
-// but that won't be bound to its claim. guard.Leftover.Judge decides to keep a leftover if it may hold
+// but that won't be bound to its claim. deleteguard.Leftover.Judge decides to keep a leftover if it may hold
 // somebody's data. The functions here return the state machine's input that ends the operation. They
 // delete nothing, and only decide what the user is told and when the claim is retried.
 
 // KeepUnneeded ends an operation whose claim doesn't need the volume. The volume is reported to the
 // administrator, unless a PersistentVolume is known to have its data.
-func (c *Checker) KeepUnneeded(ctx context.Context, leftover guard.Leftover) provisioning.Input {
+func (c *Checker) KeepUnneeded(ctx context.Context, leftover deleteguard.Leftover) provisioning.Input {
 	plan := leftover.Operation.Plan
 	logKept(ctx, leftover)
 
@@ -47,7 +47,7 @@ func (c *Checker) LeaveTo(pvName, handle string) provisioning.Input {
 // anymore. If a call has recreated that volume, nothing would ever delete it, so it must be reported.
 func (c *Checker) isBeingRemoved(pvName string) bool {
 	pv := c.reader.Cache.PV(pvName)
-	return pv != nil && (c.deletions.HasErased(pv.UID) || guard.HasGivenUp(pv))
+	return pv != nil && (c.deletions.HasErased(pv.UID) || deleteguard.HasGivenUp(pv))
 }
 
 // KeepUnlessSaved is like KeepUnneeded, for an operation that was about to save its PersistentVolume.
@@ -61,20 +61,20 @@ func (c *Checker) KeepUnlessSaved(ctx context.Context, s provisioning.Unsaved) p
 	case c.reader.Instance().Owns(live) && c.reader.HandleOf(live) == c.reader.HandleOf(s.PV):
 		return c.reader.Instance().CompareExisting(s.PV, live, orphaned)
 	}
-	return c.KeepUnneeded(ctx, guard.Leftover{Kind: guard.Unclaimed, Operation: s.Operation, Handle: s.Handle})
+	return c.KeepUnneeded(ctx, deleteguard.Leftover{Kind: deleteguard.Unclaimed, Operation: s.Operation, Handle: s.Handle})
 }
 
 // KeepUnusable ends an operation whose volume doesn't fit its request. A claim that still needs a
 // volume gets a Warning, and pauses as it does after an invalid request. If report isn't nil, the
 // caller must deliver that report to the administrator before the operation ends.
 func (c *Checker) KeepUnusable(
-	ctx context.Context, leftover guard.Leftover, standing provisioning.Standing,
+	ctx context.Context, leftover deleteguard.Leftover, standing provisioning.Standing,
 ) (input provisioning.Input, report *provisioning.Report) {
 	plan := leftover.Operation.Plan
 	fate := leftover.Judge()
 	// Orphaned means that the claim no longer needs the volume. KeepUnneeded handles that case,
 	// except for a volume that may have been imported, which the state machine reports by itself.
-	if standing == provisioning.Orphaned && fate != guard.KeepImported {
+	if standing == provisioning.Orphaned && fate != deleteguard.KeepImported {
 		return c.KeepUnneeded(ctx, leftover), nil
 	}
 	logKept(ctx, leftover)
@@ -82,7 +82,7 @@ func (c *Checker) KeepUnusable(
 	holder := c.holderOfData(ctx, plan, leftover.Handle)
 	warning := unusableWarning(leftover, holder)
 	switch fate {
-	case guard.KeepTruncated:
+	case deleteguard.KeepTruncated:
 		// The driver may have truncated the name and returned another claim's volume. But if an earlier
 		// call of this operation got no final answer, and no PersistentVolume is known to have the
 		// volume, then that call has probably created the volume.
@@ -93,7 +93,7 @@ func (c *Checker) KeepUnusable(
 		if blamesTruncation {
 			return c.withholdTruncated(plan, holder.pvName, warning, standing), report
 		}
-	case guard.KeepOlder, guard.KeepReused:
+	case deleteguard.KeepOlder, deleteguard.KeepReused:
 		// The volume may be older than the request. Its PersistentVolume often vanishes during the
 		// call if a claim is deleted and immediately recreated with a larger size.
 		if c.wasRemovedDuringCall(plan, leftover.Handle) {
@@ -103,7 +103,7 @@ func (c *Checker) KeepUnusable(
 		if !holder.certain {
 			report = c.reportKept(leftover)
 		}
-	case guard.KeepImported, guard.Erase:
+	case deleteguard.KeepImported, deleteguard.Erase:
 		// Any report on an imported volume is left to the state machine. No caller passes Erase.
 	}
 
@@ -113,14 +113,14 @@ func (c *Checker) KeepUnusable(
 	return c.withholdAndPause(plan, holder.pvName, warning), report
 }
 
-func (c *Checker) reportKept(leftover guard.Leftover) *provisioning.Report {
+func (c *Checker) reportKept(leftover deleteguard.Leftover) *provisioning.Report {
 	report := c.machine.LookFor(leftover.Operation.Plan, provisioning.ReportShared, leftover.Explain())
 	report.Event.Secondary = true // The Warning is what explains why the claim is Pending.
 	return &report
 }
 
 // unusableWarning tells the owner of a claim why it can't have the volume, and what to do.
-func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
+func unusableWarning(leftover deleteguard.Leftover, holder dataHolder) error {
 	if holder.certain { // Removing this volume in the storage system would break that PersistentVolume.
 		return fmt.Errorf("%w, and doesn't fit the request (%s). The PVC is retried when that PersistentVolume is gone",
 			provisioning.InUseBy(holder.pvName, leftover.Handle), leftover.Flaw.Error())
@@ -128,11 +128,11 @@ func unusableWarning(leftover guard.Leftover, holder dataHolder) error {
 
 	var advice string
 	switch leftover.Judge() {
-	case guard.KeepTruncated:
+	case deleteguard.KeepTruncated:
 		advice = "recreate the PVC to request a volume with another name, and delete this one in the storage system only if nobody needs its data"
-	case guard.KeepImported:
+	case deleteguard.KeepImported:
 		advice = "recreate the PVC with that capacity, or expand the volume in the storage system"
-	case guard.KeepOlder, guard.KeepReused, guard.Erase:
+	case deleteguard.KeepOlder, deleteguard.KeepReused, deleteguard.Erase:
 		advice = "to use it with its data, recreate the PVC with the volume's size and without a data source. " +
 			"Or remove the volume in the storage system, if no PersistentVolume uses its data and nobody needs it"
 	}
@@ -152,7 +152,7 @@ func (c *Checker) withholdAndPause(plan *provisioning.Plan, holder string, cause
 	return provisioning.VolumeInUse{Err: outcome.WithSlow(outcome.Failed, cause)}
 }
 
-func logKept(ctx context.Context, leftover guard.Leftover) {
+func logKept(ctx context.Context, leftover deleteguard.Leftover) {
 	klog.FromContext(ctx).V(2).Info("Keeping a volume that gets no PersistentVolume",
 		"PV", klog.KRef("", leftover.Operation.Plan.VolumeName()), "volumeHandle", leftover.Handle,
 		"reason", leftover.Explain())
@@ -161,7 +161,7 @@ func logKept(ctx context.Context, leftover guard.Leftover) {
 // EndOfOrphan is for an operation whose claim no longer needs the volume. It returns the input that
 // ends the operation if its request must not be repeated, and otherwise nil.
 func (c *Checker) EndOfOrphan(op provisioning.Operation) provisioning.Input {
-	orphan := guard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
+	orphan := deleteguard.Orphan{Operation: op, Volume: claimstate.RequestedVolume(op.Plan)}
 	orphan.Volume.Handle = c.states.VolumeOf(op.Plan.Claim.UID).Handle
 	if orphan.Volume.Directory.Known || orphan.Volume.Handle != "" {
 		isBeingRemoved := func(other provisioning.BackingVolume) bool { return c.isBeingRemoved(other.Name) }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/internal/directory"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // Some drivers keep only the first characters of a volume's name, and return any volume that they
