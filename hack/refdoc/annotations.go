@@ -13,7 +13,7 @@ var identifier = regexp.MustCompile(`\w+`)
 // setByUsers names the constants of the annotations that the page lists first.
 var setByUsers = []string{"AnnDeleteDelay", "AnnTemporaryOwners", "AnnRebind", "AnnForgetOperation", "AnnAllowVolumeModeChange"}
 
-// backupLabel is the only key that isn't in pkg/base/wellknown, where it would become part of the Go API.
+// backupLabel is the only key that isn't in pkg/base/wellknown.
 var backupLabel = constant{
 	name:  "LabelExcludeFromBackup",
 	value: "velero.io/exclude-from-backup",

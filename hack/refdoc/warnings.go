@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// warningsFile has the table of the sidecar's Warnings. Its package is internal, so refdoc parses
-// the file instead of importing it.
+// warningsFile has the table of the sidecar's Warnings. Its comments give their meanings, so refdoc
+// parses the file.
 const warningsFile = "pkg/plugin/waits/sidecarwarnings.go"
 
 // warningMeanings returns the comment of each row in the table of Warnings, keyed by reason and type.

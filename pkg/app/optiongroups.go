@@ -9,8 +9,8 @@ import (
 )
 
 // These structs are the groups of [Options], with about one field per flag. They duplicate those in
-// internal/options, because Go's documentation shows no fields for a type that is defined from an
-// internal one. NewOptions converts between the two, so the build fails if they differ.
+// setup/options, because Go's documentation shows no fields for an alias, or for a type that is
+// defined from another. NewOptions converts between the two, so the build fails if they differ.
 
 // ConnectionOptions configure the connections to the driver and the API server, and the feature gates.
 type ConnectionOptions struct {

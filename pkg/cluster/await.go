@@ -18,7 +18,7 @@ import (
 
 // This file makes an outage of the API server count as a single failure of an informer. client-go
 // doubles its backoff after each failure, up to a minute, and shared informers can't configure that.
-// Without this package, a cache would stay stale for that long after the server is back.
+// Otherwise, a cache would stay stale for that long after the server is back.
 
 const (
 	// The pause between two probes grows from firstPause to longestPause. Jitter can double it.
@@ -38,7 +38,7 @@ func AwaitServer[L runtime.Object](ctx context.Context, err error, list listFunc
 	probeWhile(ctx, isUnavailable, err, list, report)
 }
 
-// AwaitAccess is like Await, but also waits while the API server responds with 401 or 403. Call it
+// AwaitAccess is like AwaitServer, but also waits while the API server responds with 401 or 403. Call it
 // only after a failed list, not after a failed watch. If an informer may list but not watch, it
 // stays current only by listing again, and waiting would delay those lists.
 func AwaitAccess[L runtime.Object](ctx context.Context, err error, list listFunc[L], report func(error)) {

@@ -9,7 +9,7 @@ import (
 )
 
 // This file follows the API server's clock. A delete delay, which postpones DeleteVolume
-// after a PV is released, counts from a timestamp that the API server wrote. Without this package,
+// after a PV is released, counts from a timestamp that the API server wrote. With the local clock,
 // the sidecar would delete volumes early on a node whose clock is ahead, and the kubectl plugin would
 // misjudge Leases and deadlines on a workstation whose clock is wrong.
 
@@ -39,7 +39,7 @@ func (c *ServerClock) Observe(response *http.Response) {
 }
 
 // Now returns the API server's time, which can be up to a second behind because the header has
-// whole seconds. A nil Clock returns the local time.
+// whole seconds. A nil ServerClock returns the local time.
 func (c *ServerClock) Now() time.Time {
 	return c.At(time.Now())
 }

@@ -1,4 +1,5 @@
-// Package plugin lists the commands of the kubectl plugin. Its subpackages implement most of them.
+// Package plugin lists the commands of the kubectl plugin. The packages in commands/
+// implement them, and the other subpackages are their helpers.
 package plugin
 
 import (

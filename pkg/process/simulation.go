@@ -10,7 +10,7 @@ import (
 // locks and signals don't work in simulated time.
 //
 // A Simulation is passed in the context, so that each of several sidecars in one test has its own,
-// and the public packages need no parameter for it. Only tests set it.
+// and package app needs no parameter for it. Only tests set it.
 
 // Simulation replaces the connections and the identity of one process. A simulated process handles
 // no signals, and does not change the settings of the Go runtime.

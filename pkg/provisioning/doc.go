@@ -25,7 +25,7 @@
 //   - shared.go, older.go and reuse.go tell whether it may have somebody else's data.
 //
 // deletion.go builds the DeleteVolume request, and delay.go determines the delete delay. Package
-// internal/guard decides whether a volume may be deleted. settings.go has the options, and events.go,
+// deleteguard decides whether a volume may be deleted. settings.go has the options, and events.go,
 // report.go and reason.go have what users are told.
 //
 // intree.go decides whether an in-tree volume belongs to another node,

@@ -8,13 +8,13 @@ import (
 // This file decides whether a PersistentVolume belongs to another node, taking into account that
 // an in-tree volume may have other topology keys once it is translated to CSI.
 
-// InTreeTranslator is the part of provisioning.Translator that this package needs.
+// InTreeTranslator is the part of Translator that this file needs.
 type InTreeTranslator interface {
 	IsMigratable(pv *corev1.PersistentVolume) bool
 	TranslateToCSI(pv *corev1.PersistentVolume) (*corev1.PersistentVolume, error)
 }
 
-// InTreeSettings is the part of provisioning.Settings that this package needs.
+// InTreeSettings is the part of Settings that this file needs.
 type InTreeSettings interface {
 	OnOtherNode(pv *corev1.PersistentVolume, node string, local *csi.Topology) bool
 }

@@ -42,7 +42,7 @@ func (r ReportNotice) WithClaim(namespace, name string, maxBytes int) ReportNoti
 
 var reportPattern = regexp.MustCompile(`(?s)^Report \((\w+)\) for ([\w.-]+) of ([\w.-]+): (.*)`)
 
-// ParseReportNotice parses a message from Report.String. It returns false for any other message.
+// ParseReportNotice parses a message from ReportNotice.String. It returns false for any other message.
 func ParseReportNotice(message string) (ReportNotice, bool) {
 	match := reportPattern.FindStringSubmatch(strings.TrimPrefix(message, combinedPrefix))
 	if match == nil {
@@ -58,7 +58,7 @@ func FailureNotice(volume, cause string) string {
 	return "Cannot finish volume " + volume + ": " + cause
 }
 
-// ParseFailureNotice returns the cause in a message that Failure has produced for the volume. found is
+// ParseFailureNotice returns the cause in a message that FailureNotice has produced for the volume. found is
 // false for any other message.
 func ParseFailureNotice(volume, message string) (cause string, found bool) {
 	return strings.CutPrefix(strings.TrimPrefix(message, combinedPrefix), FailureNotice(volume, ""))

@@ -43,7 +43,7 @@ func (v BackingVolume) SharesData(other BackingVolume) bool {
 
 // CheckUnused returns an error if deleting toDelete could erase data that one of the other volumes
 // needs. others may include unrelated volumes. CheckUnused must pass before DeleteVolume is called
-// for a volume that has no PersistentVolume. Package guard judges the volumes that have one.
+// for a volume that has no PersistentVolume. Package deleteguard judges the volumes that have one.
 //
 // ErrVolumeInUse means that the data certainly belongs to another volume, so toDelete must be kept.
 // Any other error means that the deletion must wait, and can be tried again later.

@@ -10,7 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
-// This file determines which single node a volume or a request belongs to. It does no I/O.
+// This file determines which single node a volume or a request belongs to.
 
 // IsSegmentOfNode reports whether a topology segment names the node, as that of local storage does.
 func IsSegmentOfNode(segment map[string]string, node string) bool {

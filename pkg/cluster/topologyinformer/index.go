@@ -70,7 +70,7 @@ type Index struct {
 // New checks cfg and returns an index that is empty before Run.
 func New(cfg Config) (*Index, error) {
 	if cfg.Driver == "" || cfg.Client == nil || cfg.Metadata == nil {
-		return nil, errors.New("segments: Driver, Client and Metadata are required")
+		return nil, errors.New("topologyinformer: Driver, Client and Metadata are required")
 	}
 	return newIndex(cfg), nil
 }

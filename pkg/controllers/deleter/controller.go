@@ -25,7 +25,7 @@ import (
 )
 
 // Controller deletes the volume of a released PersistentVolume (PV) whose reclaim policy is Delete,
-// and then the PV. Package guard may postpone that, or keep the volume. Create it with New.
+// and then the PV. Package deleteguard may postpone that, or keep the volume. Create it with New.
 type Controller struct {
 	reader       *lookup.Reader
 	cache        lookup.Cache

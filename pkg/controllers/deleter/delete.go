@@ -12,7 +12,7 @@ import (
 )
 
 // deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV). Before the
-// call, the guards (the checks in package guard) must also permit the deletion for the live objects.
+// call, the guards (the checks in package deleteguard) must also permit the deletion for the live objects.
 func (c *Controller) deleteVolume(ctx context.Context, prepared *preparedAttempt) loop.Result {
 	pv := prepared.pv
 	next, called := c.callIfConfirmed(ctx, prepared)

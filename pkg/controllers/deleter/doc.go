@@ -1,5 +1,5 @@
 // Package deleter deletes the volume of each released PersistentVolume (PV) once, and then the PV. The
-// checks in package guard, called guards, decide whether a volume may be deleted. They are evaluated
+// checks in package deleteguard, called guards, decide whether a volume may be deleted. They are evaluated
 // against the informer caches, against live objects, and against the caches again. The driver is called
 // only if every verdict is Delete. docs/design/deletion.md has the rules and their reasons.
 //

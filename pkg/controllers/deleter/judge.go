@@ -13,7 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// judgement is the verdict of package guard on whether a volume may be deleted, together with the
+// judgement is the verdict of package deleteguard on whether a volume may be deleted, together with the
 // facts that it follows from.
 type judgement struct {
 	deleteguard.Verdict

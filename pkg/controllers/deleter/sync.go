@@ -16,7 +16,7 @@ import (
 )
 
 // sync processes one key of the workqueue. It deletes the volume of that PersistentVolume (PV) once,
-// and then the PV, if the PV is released and the guards (the checks in package guard) permit it.
+// and then the PV, if the PV is released and the guards (the checks in package deleteguard) permit it.
 func (c *Controller) sync(ctx context.Context, name string) loop.Result {
 	c.reportVanished(ctx, name)
 	pv := c.cache.PV(name)

@@ -18,7 +18,7 @@ import (
 )
 
 // This file handles a released PersistentVolume (PV) whose volume must not be deleted yet, usually
-// because a check in package guard blocks the deletion. The worker reports why, and requeues the PV.
+// because a check in package deleteguard blocks the deletion. The worker reports why, and requeues the PV.
 
 const (
 	// quietWait is how long a deletion waits for other work of this process before it records an

@@ -14,7 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
-// The checks in package guard keep a PersistentVolume from being deleted too early. Some of them also
+// The checks in package deleteguard keep a PersistentVolume from being deleted too early. Some of them also
 // apply to the PVs of lost nodes, such as the delete delay and the absence of VolumeAttachments. This
 // file runs those checks.
 

@@ -32,7 +32,7 @@
 //   - Progress.OrphanedSince is when the machine first saw such a result. It is stored in the Lease, and the
 //     time limits count from it.
 //
-// Package guard calls such an operation an Orphan, and the volume that it gets an Unclaimed leftover.
+// Package deleteguard calls such an operation an Orphan, and the volume that it gets an Unclaimed leftover.
 //
 // # The ordinary path
 //

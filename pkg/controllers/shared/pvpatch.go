@@ -33,7 +33,7 @@ func ApplyPatch(
 	return pv, nil
 }
 
-// LacksPermission reports whether it is certain that RBAC has caused the error of Apply. An admission
+// LacksPermission reports whether it is certain that RBAC has caused the error of ApplyPatch. An admission
 // webhook can respond with 403 too, so this may take an access review.
 func LacksPermission(ctx context.Context, access *cluster.Access, err error) bool {
 	if !apierrors.IsForbidden(err) {

@@ -19,7 +19,7 @@ import (
 )
 
 // This file explains why a PersistentVolume is not deleted yet. It asks the same guards as the
-// sidecar's deleter (package guard), and translates their verdict into a Wait.
+// sidecar's deleter (package deleteguard), and translates their verdict into a Wait.
 
 // reasonTerminating is the Reason of a deleted PersistentVolume that is waiting for something other
 // than the sidecar.

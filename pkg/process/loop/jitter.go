@@ -11,13 +11,13 @@ import (
 
 var disabled atomic.Bool
 
-// DisableJitter makes Around return exact delays in the whole process. It is meant for TestMain.
+// DisableJitter makes JitterAround return exact delays in the whole process. It is meant for TestMain.
 func DisableJitter() { disabled.Store(true) }
 
 // seeded, if set, is the source of random numbers. It returns a number from 0 to n-1.
 var seeded atomic.Pointer[func(n int64) int64]
 
-// SeedJitter makes the delays random but repeatable until restore is called, even after Disable. It
+// SeedJitter makes the delays random but repeatable until restore is called, even after DisableJitter. It
 // affects the whole process, so the test that calls it must run alone.
 func SeedJitter(seed uint64) (restore func()) {
 	var mu sync.Mutex
@@ -30,8 +30,8 @@ func SeedJitter(seed uint64) (restore func()) {
 	return func() { seeded.Store(nil) }
 }
 
-// JitterAround returns a random delay from shortest to longest, inclusive. If a test has called Disable,
-// Around returns the argument exact instead, unless Seed is in effect.
+// JitterAround returns a random delay from shortest to longest, inclusive. If a test has called DisableJitter,
+// JitterAround returns the argument exact instead, unless SeedJitter is in effect.
 func JitterAround(exact, shortest, longest time.Duration) time.Duration {
 	if disabled.Load() && seeded.Load() == nil {
 		return exact
@@ -39,7 +39,7 @@ func JitterAround(exact, shortest, longest time.Duration) time.Duration {
 	return JitterBetween(shortest, longest)
 }
 
-// JitterBetween is like Around, but is random even after Disable. Use it to spread work over time.
+// JitterBetween is like JitterAround, but is random even after DisableJitter. Use it to spread work over time.
 func JitterBetween(shortest, longest time.Duration) time.Duration {
 	if randomBelow := seeded.Load(); randomBelow != nil {
 		return shortest + time.Duration((*randomBelow)(int64(longest-shortest+1)))
@@ -47,5 +47,5 @@ func JitterBetween(shortest, longest time.Duration) time.Duration {
 	return shortest + rand.N(longest-shortest+1) //nolint:gosec // Jitter needs no secure random numbers.
 }
 
-// RandomIndex returns a random number from 0 to n-1. Like Between, it is random even after Disable.
+// RandomIndex returns a random number from 0 to n-1. Like JitterBetween, it is random even after DisableJitter.
 func RandomIndex(n int) int { return int(JitterBetween(0, time.Duration(n-1))) }

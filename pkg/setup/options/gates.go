@@ -30,7 +30,7 @@ var specs = map[featuregate.Feature]featuregate.FeatureSpec{
 	releaseOnExit:        {Default: false, PreRelease: featuregate.Alpha},
 }
 
-// Gates are the resolved feature gates. In the zero value all are off. Resolve(nil) gives the defaults.
+// Gates are the resolved feature gates. In the zero value all are off. ResolveGates(nil) gives the defaults.
 type Gates struct {
 	// Topology makes the sidecar honor the driver's topology capability.
 	Topology bool
@@ -114,7 +114,7 @@ func KnownGates() []string {
 	return names
 }
 
-// GatesHelp returns one line of usage text for each gate in Known.
+// GatesHelp returns one line of usage text for each gate in KnownGates.
 func GatesHelp() []string {
 	registry := featuregate.NewFeatureGate()
 	if err := registry.Add(specs); err != nil {

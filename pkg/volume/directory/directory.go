@@ -45,7 +45,7 @@ type Directory struct {
 	// a volume attribute, but DeleteVolume gets only the handle.
 	Confirmed bool
 	// SeeksStaticNFS reports that a StaticNFS volume with the same path counts as having the
-	// directory. Package guard decides when that is the case.
+	// directory. Package deleteguard decides when that is the case.
 	SeeksStaticNFS bool
 }
 

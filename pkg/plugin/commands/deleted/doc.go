@@ -1,5 +1,5 @@
 // Package deleted has two commands: deleted lists the volumes of deleted claims (PVCs), and undelete
-// brings them back. Both read a cluster state of the cluster, and ask the packages guard and rebind what
+// brings them back. Both read a cluster state of the cluster, and ask the packages deleteguard and rebind what
 // the sidecar would do. docs/design/undelete.md has the rules of undelete, and the reasons for them.
 //
 // # Terms

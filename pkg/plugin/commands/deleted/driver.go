@@ -20,7 +20,7 @@ type driver struct {
 	volumes []*corev1.PersistentVolume
 	// records are the CreateVolume operations that the sidecar has stored in Leases.
 	records []operations.Record
-	// objects has the sidecar's settings and view of the cluster, from which the packages guard and
+	// objects has the sidecar's settings and view of the cluster, from which the packages deleteguard and
 	// rebind predict what the sidecar does.
 	objects deleteguard.Objects
 	// pods are the pods that have the sidecar.

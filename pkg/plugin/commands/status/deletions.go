@@ -57,7 +57,7 @@ func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 	return inView, polled
 }
 
-// guardObjects returns the cluster state in the form that package guard needs to decide whether one of
+// guardObjects returns the cluster state in the form that package deleteguard needs to decide whether one of
 // the driver's volumes may be deleted. opts are the options of the sidecar.
 func (d *driver) guardObjects(opts *options.Options) deleteguard.Objects {
 	lists := waits.Lists{
