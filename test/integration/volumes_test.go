@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -20,6 +21,7 @@ func newVolumeControllers(cfg kit.Setup, informers *cluster.Informers) (*volumeC
 	parts := cfg.Parts()
 	create := provisioner.Config{
 		Parts: parts, Informers: informers, Driver: cfg.Driver, LeaseEvents: cfg.Recorder, Operations: cfg.Operations,
+		History:       history.NewInquirer(nil), // These records have no versions, so it is never asked.
 		SnapshotPolls: cfg.Snapshots, MayCall: func() error { return nil },
 		CreateTimeout: cfg.TimeoutOf, Workers: cfg.CreateWorkers, MaxPerSource: cfg.MaxCreatesPerSource,
 	}

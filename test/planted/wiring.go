@@ -9,6 +9,8 @@ var (
 	wiring      = only("pkg/app", "TestEachPartGetsItsInputs")
 	ownClients  = only("pkg/app", "TestBackgroundWorkUsesItsOwnClients")
 	nodeRemains = only("pkg/app", "TestNodeCleanupRemovesWhatANodeHasLeft")
+	serverClock = only("pkg/app", "TestDelaysAreCountedByTheClockOfTheAPIServer")
+	localClock  = replacedBy("*cluster.ServerClock", "{}")
 	kubeconfig  = only("pkg/app", "TestKubeconfigReachesTheClients")
 )
 
@@ -31,6 +33,7 @@ var wiringFaults = []coreFault{
 		"NodeIgnoresAttachments", only("pkg/app", "TestAttachedVolumeIsNotErased"),
 		caches, "settings.Capabilities.PublishUnpublish", "$ANCHOR && !($ON && o.Node.Enabled)",
 	},
+	{"DelayByLocalClock", serverClock, caches, "clients.Clock", localClock},
 
 	// The safeguards that only the wiring connects.
 	{"ForeignLeaderUnseen", only("pkg/app", "TestOperationsLearnOfAForeignLeader"), appElection, "leader.ForeignHolderSince(written)", unmet},
@@ -44,6 +47,11 @@ var wiringFaults = []coreFault{
 
 	// The node cleanup.
 	{"CleanupWithoutDelay", nodeRemains, appNode, "b.settings.DeleteDelay", replacedBy("time.Duration", "0")},
+	{"CleanupByLocalClock", serverClock, appNode, "b.clients.Clock", localClock},
+	{
+		"CleanupIgnoresClass", only("pkg/controllers/nodecleanup", "TestVolumeIsLeftAloneDuringTheDeleteDelayOfItsClass"),
+		"pkg/controllers/nodecleanup/guards.go", "objects := deleteguard.Objects{", "if $ON { volume.Class = nil }; $ANCHOR",
+	},
 	{"CleanupSkipsInTree", nodeRemains, appNode, "b.settings.InTree", replacedBy("string", `""`)},
 	{"LeasesNotSwept", nodeRemains, appNode, "sweepers := controllers{nodes, leases}", followedBy("sweepers = sweepers[:1]")},
 	{"CapacityNotSwept", nodeRemains, appNode, "sweepers = append(sweepers, objects)", skipped},

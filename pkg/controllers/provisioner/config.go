@@ -77,8 +77,7 @@ type Config struct {
 	Pod *corev1.ObjectReference
 	// Operations configures how CreateVolume operations are recorded in Leases. New sets its Listener.
 	Operations *operations.Config
-	// History tells whether the record of an earlier process is outdated. It is needed if
-	// Operations.Versions is set.
+	// History tells whether the record of an earlier process is outdated.
 	History *history.Inquirer
 	// SnapshotPolls is a client with its own rate limit, for polling the snapshots that claims wait for.
 	SnapshotPolls snapclientset.Interface
@@ -109,6 +108,7 @@ func (c *Config) validate() error {
 		"Driver":        c.Driver == nil,
 		"LeaseEvents":   c.LeaseEvents == nil,
 		"Operations":    c.Operations == nil,
+		"History":       c.History == nil,
 		"SnapshotPolls": c.SnapshotPolls == nil,
 		"MayCall":       c.MayCall == nil,
 		"CreateTimeout": c.CreateTimeout == nil,

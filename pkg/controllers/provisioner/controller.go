@@ -107,7 +107,7 @@ type Controller struct {
 
 	// operations records unfinished CreateVolume operations in Leases, so that they survive a crash.
 	operations *operations.Store
-	// history tells whether the record of an earlier process is outdated. It may be nil.
+	// history tells whether the record of an earlier process is outdated.
 	history *history.Inquirer
 	// writesRecords reports whether new operations get a Lease.
 	writesRecords bool

@@ -18,7 +18,7 @@ import (
 func (c *Controller) askHistory(
 	ctx context.Context, op provisioning.Operation, claim *corev1.PersistentVolumeClaim,
 ) history.Answer {
-	if c.history == nil || !op.MayBeOutdated(claim) {
+	if !op.MayBeOutdated(claim) {
 		return history.Never
 	}
 

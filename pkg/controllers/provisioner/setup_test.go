@@ -8,6 +8,7 @@ import (
 	snapfake "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned/fake"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/history"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/deleter"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
@@ -37,6 +38,7 @@ func build(s setup, api *apiServer) (*Controller, *deleter.Controller, error) {
 	parts := s.Parts()
 	cfg := Config{
 		Parts: parts, Informers: api, Driver: s.Driver, LeaseEvents: s.Recorder, Operations: s.Operations,
+		History:       history.NewInquirer(nil), // The world replaces it.
 		SnapshotPolls: s.Snapshots, MayCall: s.MayCall, CreateTimeout: s.TimeoutOf, Workers: s.CreateWorkers, MaxPerSource: s.MaxCreatesPerSource,
 	}
 	if s.Node != nil {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/nodedeployment"
@@ -93,9 +94,8 @@ type Node struct {
 func (s Setup) Parts() *shared.Parts {
 	reader := &lookup.Reader{
 		Client: s.Client, Snapshots: s.Snapshots, Cache: s.Cache, Settings: s.Settings, Topologies: s.Topologies, Translator: s.Translator, VACEnabled: s.VACEnabled,
-		DeletionClient: s.DeletionClient,
+		DeletionClient: s.DeletionClient, Clock: &cluster.ServerClock{},
 	}
-	reader.Clock = zero(reader.Clock)
 	if s.ClockSkew != 0 {
 		date := time.Now().Add(-s.ClockSkew).UTC().Format(http.TimeFormat)
 		reader.Clock.Observe(&http.Response{StatusCode: http.StatusOK, Header: http.Header{"Date": {date}}})
@@ -113,8 +113,6 @@ func (s Setup) Parts() *shared.Parts {
 	parts.WithMigrated = func(ctx context.Context, _ bool) context.Context { return ctx }
 	return parts
 }
-
-func zero[T any](*T) *T { return new(T) }
 
 // Ownership returns the part that decides which claims the node serves. s.Node must not be nil.
 func (s Setup) Ownership(parts *shared.Parts) *nodedeployment.Ownership {
