@@ -91,7 +91,7 @@ func (m Machine) stepBeginning(s Beginning, in Input, now time.Time) (State, []A
 	case Recorded:
 		// The driver is called even without a Lease, so that the claim doesn't stay Pending.
 		s.Recorded = !in.Unprotected
-		return Creating{s.Operation}, []Action{CreateVolume{}}
+		return Creating(s), []Action{CreateVolume{}}
 	case Withdrawn, Interrupted:
 		// The driver was not called, so no volume exists and the next attempt starts afresh.
 		return nil, []Action{WithdrawOperation{}, Requeue{}}

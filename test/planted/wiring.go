@@ -42,7 +42,7 @@ var wiringFaults = []coreFault{
 	{"DeleteTimeoutIgnored", wiring, appControllers, "parts.Deletions.Timeout = cmp.Or(work.Timeouts.Delete, work.Timeout)", skipped},
 	{
 		"SavesWaitForDeletions", only(sweep, "TestFailingDeletionsDoNotDelayASave"),
-		caches, "clients.BeforeSave", replacedBy("kubernetes.Interface", "nil"),
+		caches, "reader.Topologies = index\n\t}", followedBy("reader.BeforeSaveClient = nil"),
 	},
 
 	// The node cleanup.
@@ -97,7 +97,7 @@ var wiringFaults = []coreFault{
 	},
 	{"SystemLeasesNotPaced", kubeconfig, settings, "clients.SharesElectionPriority", unmet},
 	{"ElectionIsRateLimited", wiring, appElection, "c.DrainTimeout = b.options.Work.DrainTimeout", followedBy("c.Leases = b.clients.Core.CoordinationV1()")},
-	{"CachesAreRateLimited", ownClients, caches, "clients.Caches", replacedBy("kubernetes.Interface", "clients.Core")},
+	{"CachesAreRateLimited", ownClients, caches, "if translator != nil {", "if $ON { c.Client = clients.Core }; $ANCHOR"},
 
 	// The rest of the process.
 	{"CatchUpNotStarted", wiring, appElection, "reading.Go(func() { b.informers.CatchUp(stop) })", skipped},

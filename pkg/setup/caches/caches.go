@@ -54,12 +54,7 @@ func newCaches(
 	}
 	cfg := informersConfig(o, clients, settings, translator)
 	if forOneNode {
-		cfg.Scope = newScope(klog.FromContext(ctx), o, provisioning.Instance{
-			Settings:   settings,
-			Translator: translator,
-			Node:       o.NodeName(),
-			Topology:   identity.Node.GetAccessibleTopology(),
-		})
+		cfg.Scope = newScope(klog.FromContext(ctx), o, identity, settings, translator)
 	}
 
 	informers, err := cluster.NewInformers(cfg)
@@ -106,8 +101,16 @@ func newCaches(
 	return &Caches{Informers: informers, Topology: index, Reader: reader}, nil
 }
 
-func newScope(logger klog.Logger, o *options.Options, instance provisioning.Instance) *nodecache.Scope {
-	scope := nodecache.NewScope(instance)
+func newScope(
+	logger klog.Logger, o *options.Options, identity driver.Identity,
+	settings provisioning.Settings, translator provisioning.Translator,
+) *nodecache.Scope {
+	scope := nodecache.NewScope(provisioning.Instance{
+		Settings:   settings,
+		Translator: translator,
+		Node:       o.NodeName(),
+		Topology:   identity.Node.GetAccessibleTopology(),
+	})
 	if o.Node.PVLabelFilter {
 		scope.SelectPVs(logger, o.Node.Cleanup)
 	}
