@@ -62,6 +62,7 @@ var featureFaults = []coreFault{
 		"UnclaimedStorageErased", window("OlderAtSIGTERM"), judge,
 		"plan := l.Operation.Plan", "$ANCHOR; if $ON && l.Kind == Unclaimed { return Erase }",
 	},
+	{"RefusalLeavesGap", window("FailingDriver"), capacity + "/failure.go", "pair.classUID != class.UID", "$ANCHOR || $ON"},
 	{"ClaimNotReread", window("OlderRereadsPVC"), provisioner + "/save.go", "mayHoldData(s)", unmet},
 	{
 		"PVFromCache", window("PVIsRead"), deleter + "/live.go",

@@ -168,7 +168,6 @@ var otherFaults = []fault{
 
 	inSweep("OldClassStays", "RefusedClass", shortcut{capacity, "deleteIfOfEarlierClass", "nil"}),
 	inSweep("ReplacementLeavesGap", "ReplacedClass", shortcut{capacity, "awaitReplacement", ""}),
-	inSweep("RefusalLeavesGap", "FailingDriver", shortcut{capacity, "recordClass", ""}),
 	inSweep("DeadOwnerSet", "ReplacedOwner", shortcut{capacity, "ownerFor", "c.cfg.Owner"}),
 	inSweep("DuplicateStays", "DuplicateObject", shortcut{capacity, "surplus", "nil"}),
 	inSweep("VolumeAwaitsPoll", "VolumeShows", shortcut{capacity, "refreshReachable", ""}),

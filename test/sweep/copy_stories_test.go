@@ -40,6 +40,12 @@ var copyStories = map[string]story{
 		given:   []step{schedulePVC, slowCreation, copySource},
 		steps:   []step{deleteSource},
 	},
+	// The clone outlasts the random delay after which another node releases its source.
+	"copy-on-nodes-timeout": {
+		onNodes: true,
+		given:   []step{schedulePVC, hangingCreation, copySource},
+		steps:   []step{deleteSource, heal, wait(lag)},
+	},
 	"copy-restore": {
 		given: []step{createSnapshot, slowCreation},
 		steps: []step{copySource},

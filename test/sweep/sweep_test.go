@@ -76,7 +76,7 @@ func TestKnownWindows(t *testing.T) {
 		"PollFindsChange":        "capacity-space-changes/step.1/none/none",
 
 		"CloneHoldsSource":     "copy-clone/step.1/none/none",
-		"CloneHoldsVolume":     "copy-on-nodes/step.1/none/delete-all",
+		"CloneHoldsVolume":     "copy-on-nodes-timeout/step.1/none/delete-all",
 		"RestoreHoldsSnapshot": "copy-two-restores/step.1/none/none",
 		"BegunCopyContinues":   "copy-timeout/step.1/none/none",
 	} {
