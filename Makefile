@@ -226,8 +226,9 @@ test-planted: cluster-binaries ## plants faults one at a time, and names the tes
 	@$(RUN_GO) run ./test/planted $(FAULTS)
 
 .PHONY: test-fuzz
-FUZZTIME ?= 1m
-test-fuzz: ## fuzzes each Fuzz function for FUZZTIME (default: 1m), and saves a failing input in the package's testdata/fuzz
+# A count, because go can end a time limit with the error "context deadline exceeded".
+FUZZTIME ?= 200000x
+test-fuzz: ## fuzzes each Fuzz function with 200,000 inputs, or for FUZZTIME, and saves a failing input in the package's testdata/fuzz
 	@# go fuzzes only one function at a time.
 	@grep -r -o --include='*_test.go' '^func Fuzz[[:alnum:]_]*' cmd hack pkg test | sort | { failed=; \
 		while IFS=': ' read -r file _ name; do \
