@@ -318,8 +318,17 @@ node-binaries: ## kubelet, containerd and other sidecars in bin/node, if outdate
 
 ##@ Releases
 
+# A checkout that has this directory builds its releases from there, and so needs no network.
+MODULES := .cache/modules
+download $(if $(wildcard $(MODULES)),release push): export GOMODCACHE = $(CURDIR)/$(MODULES)
+
+.PHONY: download
+download: ## fetch all that `make release` and `make push` need into the checkout, for a machine without internet
+	GOWORK=off $(RUN_GO) mod download -modcacherw
+	GOWORK=off $(RUN_GO) -C hack/release mod download -modcacherw
+
 .PHONY: release
-release: ## image, archives, SBOMs, krew manifest and checksums in dist/; PLATFORMS=linux/amd64 narrows it
+release: ## image, archives, manifests, SBOMs, krew manifest and checksums in dist/; PLATFORMS=linux/amd64 narrows it
 	@$(RELEASE) build '$(PLATFORMS)'
 
 .PHONY: push

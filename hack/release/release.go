@@ -73,6 +73,9 @@ func (r *release) build(ctx context.Context, platforms []platform) error {
 			return fmt.Errorf("create the image: %w", err)
 		}
 	}
+	if all[r.assetName(manifestsSuffix)], err = r.manifestsArchive(ctx); err != nil {
+		return fmt.Errorf("create the archive of the manifests: %w", err)
+	}
 	if all[krewFile], err = r.krewManifest(platforms, all); err != nil {
 		return fmt.Errorf("create the krew manifest: %w", err)
 	}

@@ -42,10 +42,14 @@ import _ "example.com/library"
 var built string
 func main() { print(built) }
 `)},
-	"LICENSE":            {Data: []byte("terms of the project")},
-	"library/go.mod":     {Data: []byte("module example.com/library")},
-	"library/library.go": {Data: []byte("package library")},
-	"library/LICENSE":    {Data: []byte("terms of the library")},
+	"LICENSE":               {Data: []byte("terms of the project")},
+	"docs/runbooks.md":      {Data: []byte("# Runbooks")},
+	"deploy/alerts.yaml":    {Data: []byte("groups: []")},
+	"deploy/embed.go":       {Data: []byte("package deploy")},
+	"deploy/helm/render.sh": {Data: []byte("#!/bin/sh"), Mode: 0o755},
+	"library/go.mod":        {Data: []byte("module example.com/library")},
+	"library/library.go":    {Data: []byte("package library")},
+	"library/LICENSE":       {Data: []byte("terms of the library")},
 }
 
 func check(t *testing.T, err error) {
@@ -170,6 +174,7 @@ func TestFilesOfARelease(t *testing.T) {
 		"csi-provisioner_v1.2.3_image.tar",
 		"csi-provisioner_v1.2.3_linux_armv7.cdx.json",
 		"csi-provisioner_v1.2.3_linux_armv7.tar.gz",
+		"csi-provisioner_v1.2.3_manifests.tar.gz",
 		"csi-provisioner_v1.2.3_windows_amd64.cdx.json",
 		"csi-provisioner_v1.2.3_windows_amd64.zip")
 
@@ -223,6 +228,30 @@ func TestFilesOfARelease(t *testing.T) {
 	})
 }
 
+func TestReleaseCarriesTheManifestsAndTheManual(t *testing.T) {
+	c := newCheckout(t)
+	check(t, os.WriteFile(c.path("deploy/my-secret.yaml"), nil, 0o600))
+	const name = "csi-provisioner_v1.2.3_manifests.tar.gz"
+	unpacked := os.DirFS(filepath.Join(unpack(t, name, c.build(t, "linux/amd64")[name]), "csi-provisioner_v1.2.3"))
+
+	files, err := readTree(unpacked)
+	check(t, err)
+	all := assets{}
+	for _, f := range files {
+		all[f.name] = f.content
+	}
+	wantNames(t, all, "LICENSE", "deploy/", "deploy/alerts.yaml", "deploy/helm/", "deploy/helm/render.sh", "docs/", "docs/runbooks.md")
+	if got := string(all["docs/runbooks.md"]); got != "# Runbooks" {
+		t.Errorf("the runbooks are %q", got)
+	}
+
+	script, err := fs.Stat(unpacked, "deploy/helm/render.sh")
+	check(t, err)
+	if script.Mode()&0o100 == 0 {
+		t.Errorf("the script has the mode %s, so Helm can't run it", script.Mode())
+	}
+}
+
 func TestBuildsOfACommitAreIdentical(t *testing.T) {
 	first := newCheckout(t).build(t, "linux/amd64,linux/arm64,windows/amd64")
 	t.Setenv("GOFLAGS", "-tags=personal")
@@ -242,6 +271,7 @@ func TestBuildReplacesOnlyThePreviousRelease(t *testing.T) {
 		"csi-provisioner.yaml",
 		"csi-provisioner_v2.0.0_darwin_arm64.cdx.json",
 		"csi-provisioner_v2.0.0_darwin_arm64.tar.gz",
+		"csi-provisioner_v2.0.0_manifests.tar.gz",
 		"notes")
 }
 

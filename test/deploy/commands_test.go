@@ -44,7 +44,7 @@ func filesBelow(t *testing.T, root string, extensions ...string) map[string]stri
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && (entry.Name() == ".git" || entry.Name() == "bin"):
+		case entry.IsDir() && slices.Contains([]string{".git", ".cache", "bin"}, entry.Name()):
 			return filepath.SkipDir
 		case !slices.Contains(extensions, filepath.Ext(path)):
 			return nil
