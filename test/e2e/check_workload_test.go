@@ -249,7 +249,7 @@ func TestCheckSaysWhatItCannotSee(t *testing.T) {
 	ws.Values["NAME"] = "limited"
 	ws.Values["CAPABILITIES"] = "CREATE_DELETE_VOLUME"
 	ws.Values["ARGUMENTS"] = "--leader-election --enable-capacity"
-	ws.Check(ws.Command("reference/commands.md", "kubectl csi-provisioner check --driver"), yes, yes)
+	ws.Check(ws.Command("reference/check.md", "kubectl csi-provisioner check --driver"), yes, yes)
 
 	// The account can check itself, but not impersonate another.
 	ws.Kubeconfig = must[string](t)(s.Cluster.ServiceAccountKubeconfig(t.Context(), s.Namespace, "limited"))
@@ -271,7 +271,7 @@ func TestCheckInThePod(t *testing.T) {
 	c := newOnCall(t, memdriver.Config{})
 	c.startDeployment("--operation-leases=false")
 	c.mustServe(false)
-	output := c.run(docCommand{"reference/commands.md", "kubectl exec deploy/.* check"}, "", "-o", "wide")
+	output := c.run(docCommand{"reference/check.md", "kubectl exec deploy/.* check"}, "", "-o", "wide")
 	for _, want := range []string{
 		c.Driver.Name() + " has", "another replica takes over",
 		"Is it set up to work? Yes", "Will it be crash-safe? No: --operation-leases=false",

@@ -37,8 +37,8 @@ var (
 	explainClaimDoc  = docCommand{"troubleshooting.md", "csi-provisioner explain -n"}
 	explainVolumeDoc = docCommand{"troubleshooting.md", "csi-provisioner explain pv/VOLUME"}
 	explainAllDoc    = docCommand{"troubleshooting.md", "csi-provisioner explain -A"}
-	explainTrialDoc  = docCommand{"reference/commands.md", "csi-provisioner explain --driver"}
-	explainInPodDoc  = docCommand{"reference/commands.md", "kubectl exec .* explain"}
+	explainTrialDoc  = docCommand{"reference/explain.md", "csi-provisioner explain --driver"}
+	explainInPodDoc  = docCommand{"reference/explain.md", "kubectl exec .* explain"}
 )
 
 // onCall runs the commands of the docs, on a workstation with explain-rights.yaml or in the container of a sidecar with

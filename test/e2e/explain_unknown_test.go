@@ -28,7 +28,7 @@ func TestManualResolvesAnUnknownStatus(t *testing.T) {
 	c.prints(explainClaimDoc, "plain", "the cause is unknown", "run check -o wide in the sidecar's container")
 	c.prints(explainClaimDoc, "clone", "the cause is unknown")
 
-	checked := c.run(docCommand{"reference/commands.md", "kubectl exec .* check"}, "")
+	checked := c.run(docCommand{"reference/explain.md", "kubectl exec .* check"}, "")
 	row := regexp.MustCompile(`Driver (\S+) has ((?:[A-Z_]+, )*[A-Z_]+)`).FindStringSubmatch(checked)
 	if row == nil {
 		t.Fatal("check does not list the driver's capabilities")
@@ -44,7 +44,7 @@ func TestManualResolvesAnUnknownStatus(t *testing.T) {
 			"DRIVER": row[1], "CAPABILITIES": row[2], "ARGUMENTS": strings.Join(arguments, " "),
 			"CLAIM_NAMESPACE": c.Namespace, "CLAIM": claim,
 		}
-		output := ws.Run(ws.Command("reference/commands.md", "kubectl csi-provisioner explain .*--capabilities"))
+		output := ws.Run(ws.Command("reference/explain.md", "kubectl csi-provisioner explain .*--capabilities"))
 		if !regexp.MustCompile(want).MatchString(strings.Join(strings.Fields(output), " ")) {
 			t.Errorf("the output does not match %q", want)
 		}

@@ -102,9 +102,9 @@ func TestInstallAndDiagnose(t *testing.T) {
 			return len(records) == 0, err
 		})
 		shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), check.Yes, check.Yes)
-		shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), check.Yes, check.Yes)
+		shell.Check(shell.Command("reference/check.md", "kubectl exec deploy/.* check"), check.Yes, check.Yes)
 		for _, tc := range []struct{ page, command, want string }{
-			{"reference/commands.md", "kubectl exec .* explain", "/data is not waiting for anything"},
+			{"reference/explain.md", "kubectl exec .* explain", "/data is not waiting for anything"},
 			{"troubleshooting.md", "kubectl exec .* audit", "1 volume, 1 PersistentVolume,"},
 			{"reference/commands.md", "kubectl exec .* operations", i.Driver.Name()},
 		} {
@@ -148,7 +148,7 @@ func TestInstallWithASocketOfAnotherUser(t *testing.T) {
 		}), err
 	})
 	outside := shell.Check(shell.Command("install.md", "kubectl csi-provisioner check"), check.No, check.Yes)
-	inside := shell.Check(shell.Command("reference/commands.md", "kubectl exec deploy/.* check"), check.No, check.Undecided)
+	inside := shell.Check(shell.Command("reference/check.md", "kubectl exec deploy/.* check"), check.No, check.Undecided)
 	if !strings.Contains(outside, "is running but not ready") || !strings.Contains(inside, "permission denied") {
 		t.Error("check does not name the cause")
 	}

@@ -19,7 +19,7 @@ import (
 )
 
 // This file converts an Explanation to the report that the command prints. The JSON names are API,
-// and docs/reference/commands.md explains them. table.go prints the same report as text.
+// and docs/reference/explain.md explains them. table.go prints the same report as text.
 
 // reportJSON is the report about one object.
 type reportJSON struct {

@@ -1,7 +1,7 @@
 package status
 
 // The types in this file are the JSON output. Their JSON names and the values of the constants are
-// API, which docs/reference/commands.md describes. The output never includes the arguments or
+// API, which docs/reference/status.md describes. The output never includes the arguments or
 // environment variables of containers, because those may hold secrets.
 
 import (
