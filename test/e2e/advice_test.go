@@ -133,11 +133,6 @@ var allAdvice = map[string]advice{
 		begins:  "kubectl csi-provisioner undelete CLAIM -n NAMESPACE",
 		trouble: deletedClaim,
 	},
-	"undelete for a PVC, in troubleshooting": {
-		page:    "troubleshooting.md",
-		begins:  "kubectl csi-provisioner undelete CLAIM",
-		trouble: deletedClaim,
-	},
 	"undelete for a PVC, in the README": {
 		page:    readmePage,
 		begins:  "kubectl csi-provisioner undelete uploads",
