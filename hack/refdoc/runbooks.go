@@ -13,8 +13,18 @@ import (
 // runbookURL is the prefix of all runbook_url annotations; the name of the alert in lower case follows.
 const runbookURL = "https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#"
 
-// runbooksPage returns the page with one heading for each alert. A runbook_url that does not refer to the heading of its alert
-// is an error.
+const runbooksIntroduction = "What to do when an alert fires.\n" +
+	"The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions.\n" +
+	"The commands need [the kubectl plugin](install.md#install-only-the-plugin).\n" +
+	"\n" +
+	"Route the severity `info` too if you want to receive `CSIProvisionerUnansweredCreates`, " +
+	"or `CSIProvisionerVolumesMayRemain`, which has the reasons `retained` and `no_secret`.\n" +
+	"Group `CSIProvisionerVolumesReported` and `CSIProvisionerRequestReplaced` by `alertname`, " +
+	"because there is [one alert for each volume](reference/metrics.md#reported-volumes).\n"
+
+// runbooksPage returns the page with one heading for each alert. An alert with the same runbook as
+// an earlier one links to it. A runbook_url that does not refer to the heading of its alert is an
+// error.
 func runbooksPage(root string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(root, "deploy", "monitoring", "csi-provisioner.rules.yaml"))
 	if err != nil {
@@ -32,9 +42,8 @@ func runbooksPage(root string) (string, error) {
 		return "", err
 	}
 	var b strings.Builder
-	b.WriteString("# Runbooks\n\n" + generated +
-		"What to do when an alert fires. The [rules](../deploy/monitoring/csi-provisioner.rules.yaml) have the expressions. " +
-		"The commands need [the kubectl plugin](install.md#install-only-the-plugin).\n")
+	b.WriteString("# Runbooks\n\n" + generated + runbooksIntroduction)
+	firstAlertWith := map[string]string{} // by the text of its runbook
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {
@@ -47,8 +56,15 @@ func runbooksPage(root string) (string, error) {
 			if rule.For != "" {
 				after = ", after " + rule.For
 			}
+
+			runbook := linkPages(rule.Annotations["runbook"])
+			if first, repeated := firstAlertWith[runbook]; repeated {
+				runbook = fmt.Sprintf("Follow the runbook of [%s](#%s).", first, strings.ToLower(first))
+			} else {
+				firstAlertWith[runbook] = rule.Alert
+			}
 			fmt.Fprintf(&b, "\n## %s\n\n%s Severity: %s%s.\n\n%s\n",
-				rule.Alert, rule.Annotations["summary"], rule.Labels["severity"], after, linkPages(rule.Annotations["runbook"]))
+				rule.Alert, rule.Annotations["summary"], rule.Labels["severity"], after, runbook)
 		}
 	}
 	return b.String(), nil
