@@ -1,4 +1,5 @@
-// Package apiproxy puts a test between a program and the API server.
+// Package apiproxy puts a test between a program and the API server, where it can respond to,
+// delay or count the program's requests.
 package apiproxy
 
 import (
