@@ -1,5 +1,3 @@
-// Command release builds the files of a release and pushes its image, without a container engine.
-// Run it with `make release` and `make push`; RELEASING.md describes the files.
 package main
 
 import (
