@@ -10,7 +10,8 @@ import (
 // rejectedPV is a PersistentVolume that the API server has rejected, for example because of an
 // admission policy. If its StorageClass then changes, the operation (the CreateVolume calls for one
 // claim) is reopened with a new request. The operation remembers the rejected PersistentVolume, so
-// that it can try to save it again if the driver refuses the new request.
+// that it can try to save it again if the driver refuses the new request. Until the driver returns
+// a volume for that request, the directory of the rejected one stays protected from deletion.
 //
 // A rejectedPV exists only in memory. The zero value means that there is nothing to return to.
 type rejectedPV struct {

@@ -2,7 +2,7 @@
 // node runs one, so that its memory doesn't grow with the volumes of other nodes. It sends no requests.
 //
 // An object that such a cache lacks may well exist. Before you add a reader or a rule, see
-// docs/design/node-caches.md, which lists what is stored.
+// docs/design/node-caches.md for the invariant, and scope.go for what is stored.
 //
 // # Leaving the cache is not a deletion
 //

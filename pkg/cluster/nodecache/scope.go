@@ -62,6 +62,8 @@ func (s *Scope) NeedsPV(pv *corev1.PersistentVolume) bool {
 
 	// Every node stores this driver's PV if it isn't Bound, is being deleted, or needs a change of its
 	// finalizer. Any node may change a finalizer, or clean up a released PV whose own node is gone.
+	// Without the finalizer, a volume could leak while its own sidecar is down. A PV that isn't Bound
+	// may also be the volume of an open operation.
 	isInUse := pv.Status.Phase == corev1.VolumeBound && pv.DeletionTimestamp == nil
 	if !isInUse || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		return true

@@ -44,6 +44,7 @@ type Labeler struct {
 }
 
 // Labeled returns a copy of a new PV with the labels of the node. A nil Labeler returns pv itself.
+// It is called when the PV is saved, so the labels aren't part of an operation's record.
 func (l *Labeler) Labeled(pv *corev1.PersistentVolume) *corev1.PersistentVolume {
 	if l == nil {
 		return pv

@@ -11,7 +11,7 @@ import (
 
 // Cleanup is a DeleteVolume call for the volume of an operation, which has no PersistentVolume. The
 // driver may continue the call after a crash, so the next process must not give that volume to a claim.
-// The zero value means that no such call can be running.
+// The zero value means that no such call can be running. A success or a final error removes the call.
 type Cleanup struct {
 	Handle string    `json:"handle"`
 	SentAt time.Time `json:"sentAt"`

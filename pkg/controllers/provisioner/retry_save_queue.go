@@ -21,6 +21,7 @@ const (
 // saveLimit limits the rate at which unsaved PersistentVolumes are retried. Only failed retries
 // count against the limit. If an admission policy rejects thousands of PersistentVolumes, they
 // cause little load. Once the policy allows them, they are saved at full speed.
+// The retries during a shutdown aren't limited either.
 type saveLimit struct{ failures *rate.Limiter }
 
 func newSaveLimit() saveLimit {

@@ -42,7 +42,8 @@ func (o Orphan) End() provisioning.Input {
 // endIfKept ends the operation if its handle shows that the volume would be kept, and otherwise
 // returns nil. An operation with such a handle is unfinished because its call overlapped a deletion
 // of that handle. A repeat would recreate the volume, only to leak it. The first call may have
-// recreated the volume already, so the volume is reported.
+// recreated the volume already, so the volume is reported. No Lease has the handle, so after a
+// restart the request is repeated, and the volume is kept and reported.
 func (o Orphan) endIfKept() provisioning.Input {
 	leftover := o.leftover()
 	if leftover.Handle == "" || leftover.Judge() == Erase {
