@@ -84,10 +84,13 @@ func (f *PVFacts) Sought() provisioning.BackingVolume {
 
 // heedsStaticNFS reports whether a hand-written NFS PV with the volume's path is a twin.
 func (f *PVFacts) heedsStaticNFS() bool {
-	if f.isInDelay() { // The usual Retain policy of such a PV would end the delay.
+	// The usual Retain policy of such a PV would end the delay, so a brief look at the files would
+	// remove the waiting PV and leak the directory.
+	if f.isInDelay() {
 		return false
 	}
 	// If the class reuses directories, a forgotten PV would keep the old files for a recreated PVC.
+	// With a confirmed onDelete: retain, DeleteVolume erases nothing.
 	isLeftAlone := f.Volume.Directory.Retains && f.Volume.Directory.Confirmed
 	return f.HadDelay() || (HasOwnDirectory(f.Volume) && !isLeftAlone)
 }

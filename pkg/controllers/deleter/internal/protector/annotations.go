@@ -107,7 +107,8 @@ func wantedDelay(pv *corev1.PersistentVolume, class *storagev1.StorageClass, cla
 		followsClass = lengthOf(ofClass) > 0
 	default:
 		// The PV follows the class, unless it has its own delay: a longer, valid one that the class
-		// never had.
+		// never had. A class must be able to shorten its delay, because with a stale value, an EFS
+		// volume would wait for all others of its directory.
 		followsClass = !isLonger(onPV, ofClass) || !delay.IsValid(onPV) || classHistory.includes(onPV)
 	}
 	if followsClass {
