@@ -15,7 +15,7 @@ const (
 	// or is Released with Retain.
 	mayastorDriver = "io.openebs.csi-mayastor"
 	// mayastorCollectorOffFlag turns off Mayastor's garbage collector. It must be given explicitly,
-	// because older releases collect without any flag.
+	// because releases from before January 2025 collect without any flag.
 	mayastorCollectorOffFlag = "--enable-orphan-vol-gc=false"
 	// carinaDriver deletes the volumes that have no PersistentVolume.
 	carinaDriver = "carina.storage.io"

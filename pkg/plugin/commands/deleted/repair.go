@@ -33,7 +33,7 @@ const (
 	// resyncInterval is how often annResync is changed, because one change can come too early.
 	resyncInterval = 200 * time.Millisecond
 	// annRetry is changed on a VolumeAttachment. Nothing reads it, but any change ends the backoff
-	// of the external-attacher.
+	// of the external-attacher, which can last five minutes.
 	annRetry = "retry-requested"
 )
 

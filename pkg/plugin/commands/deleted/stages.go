@@ -105,6 +105,7 @@ func (r *rescue) awaitClaim(p plan) step {
 }
 
 // restoreClaim returns the writes that follow the deletions. The plan must have an ongoing restart.
+// It creates the claim unless a StatefulSet does, because a Deployment would otherwise stay down.
 func (r *rescue) restoreClaim(p plan) step {
 	// saved is nil if a StatefulSet creates the claim.
 	saved := p.ongoingRestart().Claim

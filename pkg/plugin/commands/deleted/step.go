@@ -14,7 +14,7 @@ import (
 )
 
 // This file decides the next step of --restart, without any I/O. stages.go has the single stages,
-// and restart.go takes the step. "Steps" in docs/design/undelete.md explains their order.
+// and restart.go takes the step. "Steps" in docs/design/undelete.md lists them in order.
 
 // action is what --restart does next.
 type action int
