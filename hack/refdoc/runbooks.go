@@ -19,6 +19,8 @@ const runbooksIntroduction = "What to do when an alert fires.\n" +
 	"\n" +
 	"Route the severity `info` too if you want to receive `CSIProvisionerUnansweredCreates`, " +
 	"or `CSIProvisionerVolumesMayRemain`, which has the reasons `retained` and `no_secret`.\n" +
+	"If you route reports by their reason, include `shared`, which replaces `kept`, `failed`, `expired`, `unrecorded` " +
+	"and `unattended` for a directory that a later PVC can get.\n" +
 	"Group `CSIProvisionerVolumesReported` and `CSIProvisionerRequestReplaced` by `alertname`, " +
 	"because there is [one alert for each volume](reference/metrics.md#reported-volumes).\n"
 

@@ -18,7 +18,7 @@ const (
 )
 
 // manifestsArchive returns what an operator needs beside the image and the plugin: the manifests, the
-// alerts and the manual. The files keep their paths, so that the manual's commands and links work.
+// alerts and the manual. The files keep their paths, so that the manual's commands work.
 func (r *release) manifestsArchive(ctx context.Context) ([]byte, error) {
 	// Only tracked files count, because operators keep their own manifests and Secrets in a checkout.
 	listing, err := r.command(ctx, nil, "git", "ls-files", "--stage", "-z", "--", "deploy", "*.md", "LICENSE", ":!*.go")
