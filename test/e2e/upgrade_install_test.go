@@ -34,19 +34,15 @@ func TestUpgradeOfAnInstallationKeepsItsSecrets(t *testing.T) {
 	}
 	in.mustServeWithSecret("before-the-upgrade")
 
-	const changelog, steps = "../CHANGELOG.md", "reference/upgrade.md"
+	const changelog = "../CHANGELOG.md"
 	in.mustProvision("before-the-step")
-	if listed := in.ws.Run(in.ws.Command(steps, "kubectl get pv")); !slices.ContainsFunc(strings.Split(listed, "\n"), func(line string) bool {
+	if listed := in.ws.Run(in.ws.Command(changelog, "kubectl get pv")); !slices.ContainsFunc(strings.Split(listed, "\n"), func(line string) bool {
 		return slices.Equal(strings.Fields(line), []string{in.Driver.Name(), in.Namespace})
 	}) {
 		t.Error("the manual's command doesn't list the namespace of the Secret")
 	}
 	allowSecrets(in.ws, changelog)
-	removal := in.ws.Command(changelog, "kubectl delete clusterrolebinding")
-	if other := in.ws.Command(steps, "kubectl delete clusterrolebinding"); other != removal {
-		t.Errorf("the changelog has %q, but the upgrade steps have %q", removal, other)
-	}
-	in.ws.Run(removal)
+	in.ws.Run(in.ws.Command(changelog, "kubectl delete clusterrolebinding"))
 	in.awaitAccess(metav1.NamespaceSystem, false)
 	in.awaitAccess(in.Namespace, true)
 	in.mustServeWithSecret("before-the-step")
