@@ -1,3 +1,4 @@
+# A PVC with attributes that can change later.
 apiVersion: storage.k8s.io/v1
 kind: VolumeAttributesClass
 metadata:

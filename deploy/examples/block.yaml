@@ -1,3 +1,4 @@
+# A PVC that is a block device.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,3 +1,4 @@
+# A PVC with a file system.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,3 +1,4 @@
+# A volume that is deleted with its pod.
 apiVersion: v1
 kind: Pod
 metadata:
