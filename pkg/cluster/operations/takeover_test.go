@@ -45,7 +45,7 @@ func TestNewLeaderTakesOver(t *testing.T) {
 				}
 				p.want("a", Recovered)
 				for n := range 3 {
-					if holder := holderOf(a.objects[fmt.Sprint("csi-example-com-op-", n)]); holder != "me" {
+					if holder := holderOf(a.lease(fmt.Sprint("csi-example-com-op-", n))); holder != "me" {
 						t.Errorf("Lease %d is held by %q", n, holder)
 					}
 				}
