@@ -24,6 +24,18 @@ const runbooksIntroduction = "What to do when an alert fires.\n" +
 	"Group `CSIProvisionerVolumesReported` and `CSIProvisionerRequestReplaced` by `alertname`, " +
 	"because there is [one alert for each volume](reference/metrics.md#reported-volumes).\n"
 
+// printedRunbooks has the first alert of each runbook, by the runbook's text.
+type printedRunbooks map[string]string
+
+// textOrLink returns a runbook that is new, and notes its alert. Otherwise it returns a link to the earlier one.
+func (p printedRunbooks) textOrLink(alert, runbook string) string {
+	if first, repeated := p[runbook]; repeated {
+		return fmt.Sprintf("Follow the runbook of [%s](#%s).", first, strings.ToLower(first))
+	}
+	p[runbook] = alert
+	return runbook
+}
+
 // runbooksPage returns the page with one heading for each alert. An alert with the same runbook as
 // an earlier one links to it. A runbook_url that does not refer to the heading of its alert is an
 // error.
@@ -45,7 +57,7 @@ func runbooksPage(root string) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString("# Runbooks\n\n" + generated + runbooksIntroduction)
-	firstAlertWith := map[string]string{} // by the text of its runbook
+	printed := printedRunbooks{}
 	for _, group := range file.Groups {
 		for _, rule := range group.Rules {
 			if rule.Alert == "" {
@@ -59,12 +71,7 @@ func runbooksPage(root string) (string, error) {
 				after = ", after " + rule.For
 			}
 
-			runbook := linkPages(rule.Annotations["runbook"])
-			if first, repeated := firstAlertWith[runbook]; repeated {
-				runbook = fmt.Sprintf("Follow the runbook of [%s](#%s).", first, strings.ToLower(first))
-			} else {
-				firstAlertWith[runbook] = rule.Alert
-			}
+			runbook := printed.textOrLink(rule.Alert, linkPages(rule.Annotations["runbook"]))
 			fmt.Fprintf(&b, "\n## %s\n\n%s Severity: %s%s.\n\n%s\n",
 				rule.Alert, rule.Annotations["summary"], rule.Labels["severity"], after, runbook)
 		}
