@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 source hack/build-flags.sh
 
 # The last release. verify.sh reads this line too.
-baseline=0d68a3a2dbfcb5933db886464b5b18edf8e99727
+baseline=b18d224d0b8eb109cb743f35b7bf4d1866732c53
 
 # Unlike -e, --batch-check tells a missing commit from an error of git.
 found=missing

@@ -23,7 +23,7 @@ import (
 // These are the commits of earlier releases. Each one costs a build, so use an older one than
 // lastRelease only for behavior that no golden file can show.
 const (
-	lastRelease = "0d68a3a2"
+	lastRelease = "b18d224d"
 	// beforeRebind doesn't record directories on PVs, and keeps volumes that only seem to share one.
 	beforeRebind = "03a1775"
 	// beforeDays takes a delay such as 7d for invalid. It does not tell an opt-out that it has copied from a user's own.
