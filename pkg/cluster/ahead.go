@@ -38,16 +38,10 @@ func (c *Cache) currentVersion(ctx context.Context, cached string) (string, erro
 	var aheadSince time.Time
 	for {
 		askedAt := time.Now()
-		list, err := c.listByName(ctx, versionQuery)
+		current, err := c.versionOfList(ctx, versionQuery)
 		if err != nil {
 			return "", err
 		}
-		accessor, err := meta.ListAccessor(list)
-		if err != nil {
-			return "", fmt.Errorf("list of %s: %w", c.name, err)
-		}
-
-		current := accessor.GetResourceVersion()
 		if order, err := resourceversion.CompareResourceVersion(cached, current); err != nil || order <= 0 {
 			return current, nil //nolint:nilerr // Versions that can't be compared prove nothing.
 		}
@@ -70,6 +64,19 @@ func (c *Cache) currentVersion(ctx context.Context, cached string) (string, erro
 		case <-time.After(catchUpRetry):
 		}
 	}
+}
+
+// versionOfList returns the resource version of a list that selects one name.
+func (c *Cache) versionOfList(ctx context.Context, options metav1.ListOptions) (string, error) {
+	list, err := c.listByName(ctx, options)
+	if err != nil {
+		return "", err
+	}
+	accessor, err := meta.ListAccessor(list)
+	if err != nil {
+		return "", fmt.Errorf("list of %s: %w", c.name, err)
+	}
+	return accessor.GetResourceVersion(), nil
 }
 
 // distrust stops the cache's watch, and makes the cache list again. A new list is needed even if the

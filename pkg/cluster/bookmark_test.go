@@ -16,7 +16,7 @@ import (
 )
 
 func isBookmarkWatch(options metav1.ListOptions) bool {
-	return ptr.Deref(options.TimeoutSeconds, 0) == bookmarkWatchSeconds
+	return ptr.Deref(options.TimeoutSeconds, 0) == 3
 }
 
 // newLeader has a cache of PVs at version 5, whose filter drops everything. The API server is at 20.
@@ -110,7 +110,7 @@ func TestBookmarkEndsTheCatchingUpOnlyIfNoChangeIsMissing(t *testing.T) {
 				if !tc.hangs {
 					l.secondWatch.Stop()
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(100 * time.Second) // A watch that hangs has been given up by now.
 				for _, event := range tc.cached {
 					l.ownWatch.Action(event.Type, event.Object.DeepCopyObject())
 				}

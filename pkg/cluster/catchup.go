@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/replay"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
@@ -30,7 +30,7 @@ const catchUpRetry = time.Second
 // retries until it has all of them or ctx ends. Call it after WaitForSync, and after this process
 // has become the leader, so that the changes of earlier processes are older than these versions.
 //
-// Watches that let a cache catch up sooner continue in the background for about two minutes at
+// Watches that let a cache catch up sooner continue in the background for a few minutes at
 // most, or until ctx ends.
 func (i *Informers) CatchUp(ctx context.Context) {
 	var reading sync.WaitGroup
@@ -158,13 +158,7 @@ func (u *catchUp) reached(cachedVersion func() string) bool {
 	}
 
 	version := cachedVersion()
-	u.done = isAtLeast(version, u.target)
-	hasLastChange := !u.wasAhead && isAtLeast(version, u.lastChange)
+	u.done = replay.IsAtLeast(version, u.target)
+	hasLastChange := !u.wasAhead && replay.IsAtLeast(version, u.lastChange)
 	return u.done || hasLastChange
-}
-
-// isAtLeast compares two resource versions. It returns false if they can't be compared.
-func isAtLeast(version, target string) bool {
-	order, err := resourceversion.CompareResourceVersion(version, target)
-	return err == nil && order >= 0
 }

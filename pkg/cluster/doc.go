@@ -41,6 +41,7 @@
 //   - catchup.go tells a new leader when a cache has its predecessor's writes, and bookmark.go finds
 //     that out sooner.
 //   - recent.go shows on request that the caches are recent, and recentcheck.go checks one of them.
+//     Like bookmark.go, it gets the latest changes through package replay.
 //
 // # Special queries
 //

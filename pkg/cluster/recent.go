@@ -8,8 +8,11 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
@@ -23,11 +26,14 @@ const (
 	RenewCheckAfter = 3 * time.Second
 	// usualCheckTime is how long after the start of a check AwaitRecent still waits for its result.
 	usualCheckTime = 2 * time.Second
-	// checkPause is the pause after a failed check, or a failed request within one.
+	// checkPause is the pause after a failed check, or between two tries within one.
 	checkPause = time.Second
+	// longestNodePause is how far the pause after a failed check grows on a node.
+	longestNodePause = 30 * time.Second
 )
 
-var errUnchecked = errors.New("the API server has not responded to that check yet")
+// ErrUnchecked means that a check is still running, and that nothing is known to hold it up.
+var ErrUnchecked = errors.New("the API server has not responded to that check yet")
 
 // recency holds the results of the checks. It is safe for concurrent use.
 type recency struct {
@@ -86,12 +92,13 @@ func (i *Informers) AwaitRecent(ctx context.Context, since time.Time) error {
 	case r.obstacle != nil:
 		return r.obstacle
 	}
-	return errUnchecked
+	return ErrUnchecked
 }
 
 // checkOnRequest runs the checks that RecentAsOf requests, until ctx ends.
 func (i *Informers) checkOnRequest(ctx context.Context) {
 	r := &i.recency
+	failures := 0
 	for {
 		select {
 		case <-ctx.Done():
@@ -103,18 +110,29 @@ func (i *Informers) checkOnRequest(ctx context.Context) {
 		if err != nil {
 			klog.FromContext(ctx).V(2).Info("Cannot check that the caches are recent", "err", err)
 			r.noteObstacle(err)
-			pause(ctx, checkPause)
+			pause(ctx, i.pauseAfterFailedCheck(failures))
+			failures++
 		}
 
 		r.mu.Lock()
 		if err == nil {
 			r.asOf = r.began
 			r.obstacle = nil
+			failures = 0
 		}
 		close(r.ended)
 		r.ended = nil
 		r.mu.Unlock()
 	}
+}
+
+// pauseAfterFailedCheck lets nodes back off and spread out, because thousands of them may be asking.
+func (i *Informers) pauseAfterFailedCheck(earlierFailures int) time.Duration {
+	if isNode := i.pvs.fromWatchCache; !isNode {
+		return checkPause
+	}
+	longest := backoff.Delay(checkPause, longestNodePause, earlierFailures)
+	return wait.Jitter(longest*4/5, 0.25)
 }
 
 // checkCaches returns nil when each cache has all changes from before the call.
@@ -125,10 +143,13 @@ func (i *Informers) checkCaches(ctx context.Context) error {
 			continue
 		}
 		checks.Go(func() error {
-			err := loop.Guard(ctx, c.name, func() error { return c.checkRecent(ctx, i.recency.noteObstacle) })
-			if cannotTell(err) {
+			check := cacheCheck{cache: c, heldUp: i.recency.noteObstacle}
+			switch err := loop.Guard(ctx, c.name, func() error { return check.run(ctx) }); {
+			case errors.Is(err, errCannotTell):
 				klog.FromContext(ctx).V(2).Info("Using a cache without knowing that it is recent", "resource", c.name, "reason", err.Error())
-			} else if err != nil {
+			case apierrors.IsForbidden(err):
+				return fmt.Errorf("the check of %s has failed: %w. If that lasts, %s", c.name, err, advice(c.name, err))
+			case err != nil:
 				return fmt.Errorf("the check of %s has failed: %w", c.name, err)
 			}
 			return nil

@@ -4,175 +4,186 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/wait"
-	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/replay"
 )
 
 const (
-	// slowList is how long an API server waits for its own watch cache before it reads from etcd instead.
-	slowList = 3 * time.Second
-	// serverLagLimit bounds the wait for an API server's watch cache, and for a response to a list.
+	// serverLagLimit bounds the wait for an API server's watch cache. Before Kubernetes 1.31, that of a
+	// quiet resource never reaches the present version, although it lacks nothing.
 	serverLagLimit = time.Minute
-	// probeSeconds is the timeout of the watch that shows which changes a cache must have.
-	probeSeconds = 1
-	// probeLimit ends that watch if a proxy ignores its timeout.
-	probeLimit = 10 * time.Second
+	// quickReplay is the timeout of a check's watches, until the end of one has proved nothing.
+	quickReplay = time.Second
+	// lateReplay is how long after its timeout a watch is named as the cause of a wait.
+	lateReplay = 2 * time.Second
 	// standstill is how long a cache may lack a change without advancing before its watch is restarted.
 	standstill = 5 * time.Second
-	// newListLimit bounds the wait for a new list after the cache's version has expired.
-	newListLimit = 30 * time.Second
 )
 
-var (
-	errIncomparable = errors.New("the resource versions cannot be compared")
-	errNoNewList    = errors.New("the cache's resource version has expired, and no new list has replaced it")
-	errProbeCut     = errors.New("a watch has ended before its timeout")
-)
-
-// cannotTell reports whether err means that repeating the check would never show more. Deletions then go
-// on without it, as they do with external-provisioner.
-func cannotTell(err error) bool {
-	return apierrors.IsForbidden(err) || errors.Is(err, errIncomparable) || errors.Is(err, errNoNewList)
-}
+// errCannotTell means that repeating the check would never show more. Deletions then go on without it,
+// as they do with external-provisioner.
+var errCannotTell = errors.New("the API server cannot tell")
 
 func (c *Cache) version() string { return c.GetIndexer().LastStoreSyncResourceVersion() }
 
-// checkRecent returns nil when the cache has every change from before the call. It tells heldUp the
-// cause of an unusual wait.
+// cacheCheck is one check that a cache is recent.
+type cacheCheck struct {
+	cache *Cache
+	// heldUp is told the cause of an unusual wait.
+	heldUp func(error)
+}
+
+// run returns nil when the cache has every change from before the call.
 //
 // The API server's version counts the writes to all resources, so the cache of a quiet resource may
 // never reach it. A second watch therefore finds the last change to this resource.
-func (c *Cache) checkRecent(ctx context.Context, heldUp func(error)) error {
-	present, err := c.presentVersion(ctx, heldUp)
+func (c cacheCheck) run(ctx context.Context) error {
+	// Even a 403 fails the check, because an API server that is starting refuses everything, and that is
+	// just when the caches are stale.
+	goal, isQuick, err := c.presentVersion(ctx)
 	if err != nil {
 		return err
 	}
-
-	cached := c.version()
-	if _, err := resourceversion.CompareResourceVersion(cached, present); err != nil {
-		return errIncomparable
+	if _, err := resourceversion.CompareResourceVersion(c.cache.version(), goal); err != nil {
+		return fmt.Errorf("%w: %w", errCannotTell, err)
 	}
-	target, err := c.lastChangeUpTo(ctx, cached, present)
-	if apierr.Expired(err) {
-		heldUp(fmt.Errorf("the sidecar is listing %s again, because the API server no longer has the changes since its last list", c.name))
-		if err = c.awaitNewList(ctx, cached); err == nil {
-			target, err = c.lastChangeUpTo(ctx, c.version(), present)
+	if !isQuick {
+		if err := c.awaitServer(ctx, goal); err != nil {
+			return err
 		}
 	}
+
+	lastChange, err := c.lastChangeUpTo(ctx, goal)
 	if err != nil {
 		return err
 	}
-	return c.awaitVersion(ctx, target, heldUp)
+	return c.awaitVersion(ctx, lastChange)
 }
 
-// presentVersion returns the API server's resource version. All watches are served from the API server's
-// own watch cache, so if that seems to lag, presentVersion waits until it has reached this version.
-func (c *Cache) presentVersion(ctx context.Context, heldUp func(error)) (string, error) {
-	listCtx, cancel := context.WithTimeout(ctx, serverLagLimit)
+// presentVersion returns the version of a consistent list. Unless that list was quick, the API server's
+// own watch cache, which serves all watches, may be behind.
+func (c cacheCheck) presentVersion(ctx context.Context) (version string, isQuick bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, replay.ListLimit)
 	defer cancel()
 	asked := time.Now()
-	present, err := c.currentVersion(listCtx, c.version())
-	// Only a slow list is a sign of that lag. In a quiet cluster, the watch cache of an API server before
-	// Kubernetes 1.31 never reaches the present version, although it lacks nothing.
-	if err != nil || time.Since(asked) < slowList {
-		return present, err
-	}
-
-	heldUp(fmt.Errorf("the API server is slow, or its own cache of %s is behind", c.name))
-	_ = wait.PollUntilContextTimeout(ctx, checkPause, serverLagLimit, true, func(ctx context.Context) (bool, error) {
-		_, err := c.listByName(ctx, metav1.ListOptions{FieldSelector: versionQuery.FieldSelector, ResourceVersion: present})
-		return err == nil, nil
-	})
-	return present, ctx.Err()
+	version, err := c.cache.currentVersion(ctx, c.cache.version())
+	return version, time.Since(asked) < replay.SlowList, err
 }
 
-// lastChangeUpTo returns the version that a cache at from must reach to have all changes up to present.
-func (c *Cache) lastChangeUpTo(ctx context.Context, from, present string) (string, error) {
-	// The timeout can cut a long series of changes short, so only a watch that shows none is the last.
-	for !isAtLeast(from, present) {
-		last, isComplete, err := c.probe(ctx, from, present)
-		if err != nil || isComplete || last == from {
-			return last, err
-		}
-		from = last
-	}
-	return from, nil
-}
-
-// probe watches for a second, and returns the version of the last change after from and up to present, or
-// else from. isComplete means that the watch has got beyond present. It bypasses the cache's filter.
-func (c *Cache) probe(ctx context.Context, from, present string) (last string, isComplete bool, _ error) {
-	probeCtx, cancel := context.WithTimeout(ctx, probeLimit)
+// servedVersion returns the version of the API server's watch cache, or the present one if it has none.
+func (c cacheCheck) servedVersion(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, replay.ListLimit)
 	defer cancel()
-	sentAt := time.Now()
-	w, err := c.watch(probeCtx, metav1.ListOptions{ResourceVersion: from, TimeoutSeconds: new(int64(probeSeconds))})
-	if err != nil {
-		return "", false, err
-	}
-	defer w.Stop()
-	if reflect.TypeOf(w) == reflect.TypeOf(watch.NewEmptyWatch()) { // client-go hides a request without a response this way.
-		return "", false, errProbeCut
-	}
-
-	for last = from; last != present; {
-		_, version, err := nextEvent(probeCtx, w)
-		hasOutlivedTimeout := probeCtx.Err() != nil
-		switch {
-		case err == nil && isAtLeast(present, version):
-			last = version
-		case err == nil:
-			return last, true, nil
-		case hasOutlivedTimeout:
-			return last, false, ctx.Err()
-		case !errors.Is(err, errWatchEnded):
-			return "", false, err
-		case time.Since(sentAt) < probeSeconds*time.Second:
-			return "", false, errProbeCut
-		default:
-			return last, false, nil
-		}
-	}
-	return last, true, nil
+	return c.cache.versionOfList(ctx, metav1.ListOptions{FieldSelector: versionQuery.FieldSelector, ResourceVersion: anyVersion})
 }
 
-// awaitNewList replaces the content of a cache whose version has expired. Its own watch may still be
-// running, and finds out only when it is restarted.
-func (c *Cache) awaitNewList(ctx context.Context, expired string) error {
-	c.restartWatch(ctx, expired)
-	err := wait.PollUntilContextTimeout(ctx, gatePollInterval, newListLimit, true, func(context.Context) (bool, error) {
-		return c.version() != expired, nil
+// awaitServer waits until the API server's watch cache has reached goal or no longer seems to lag, for
+// serverLagLimit at most. It doesn't list at the version goal, because client-go would repeat the 504 that
+// such a list gets from a watch cache that is merely quiet.
+func (c cacheCheck) awaitServer(ctx context.Context, goal string) error {
+	c.heldUp(fmt.Errorf("the API server is slow, or its own cache of %s is behind", c.cache.name))
+	waitCtx, cancel := context.WithTimeout(ctx, serverLagLimit)
+	defer cancel()
+
+	err := wait.PollUntilContextCancel(waitCtx, checkPause, true, func(ctx context.Context) (bool, error) {
+		served, err := c.servedVersion(ctx)
+		if err != nil || replay.IsAtLeast(served, goal) {
+			return true, err
+		}
+		_, isQuick, err := c.presentVersion(ctx)
+		return isQuick, err
 	})
-	if err != nil && ctx.Err() == nil {
-		return errNoNewList
+	if waitCtx.Err() != nil {
+		return ctx.Err()
 	}
 	return err
 }
 
+// lastChangeUpTo returns the version that the cache must reach to have all changes up to goal.
+//
+// No timer ends its retries, because the deletion would then erase what a stuck watch hides. The goal is
+// never raised instead, so the cache's own next bookmark or list ends them.
+func (c cacheCheck) lastChangeUpTo(ctx context.Context, goal string) (string, error) {
+	last := c.cache.version()
+	noteChange := func(changed metav1.Object) { last = changed.GetResourceVersion() }
+	timeout := quickReplay
+	for isFirst := true; !replay.IsAtLeast(last, goal); isFirst = false {
+		from := last
+		end, err := c.replay(ctx, replay.Request{Watch: c.cache.watch, From: from, Goal: goal, Timeout: timeout}, noteChange)
+		switch {
+		case end == replay.Reached, end == replay.OnTime && last == from:
+			return last, nil
+		case end == replay.OnTime: // The timeout can cut a long series of changes short.
+			continue
+		case err == nil:
+			c.noteLateWatch()
+			timeout = replay.BookmarkTimeout
+		case apierr.Expired(err):
+			c.provokeNewList(ctx, from)
+		case isFirst && apierrors.IsForbidden(err): // A list has just succeeded, so the role lacks the verb watch.
+			return "", fmt.Errorf("%w: %w", errCannotTell, err)
+		default:
+			return "", err
+		}
+
+		// Neither a bookmark nor a new list gets beyond the API server's watch cache.
+		served, err := c.servedVersion(ctx)
+		if err != nil {
+			return "", err
+		}
+		if replay.IsAtLeast(goal, served) {
+			goal = served
+		}
+		if cached := c.cache.version(); replay.IsAtLeast(cached, last) {
+			last = cached
+		}
+	}
+	return last, nil
+}
+
+// replay is replay.Changes, and names the watch as the cause of the wait while it is overdue.
+func (c cacheCheck) replay(ctx context.Context, r replay.Request, changed func(metav1.Object)) (replay.End, error) {
+	overdue := time.AfterFunc(r.Timeout+lateReplay, c.noteLateWatch)
+	defer overdue.Stop()
+	return replay.Changes(ctx, r, changed)
+}
+
+func (c cacheCheck) noteLateWatch() {
+	c.heldUp(fmt.Errorf("short watches of %s are late, because the API server is slow or a proxy holds them back", c.cache.name))
+}
+
+// provokeNewList makes a cache whose version has expired list again, and gives it a moment for that.
+// Its own watch may still be running, and finds out only when it is restarted.
+func (c cacheCheck) provokeNewList(ctx context.Context, expired string) {
+	c.heldUp(fmt.Errorf("the sidecar is listing %s again, because the API server no longer has the changes since its last list", c.cache.name))
+	c.cache.restartWatch(ctx, expired)
+	pause(ctx, checkPause)
+}
+
 // awaitVersion waits until the cache has reached target, which is the version of a real change.
-func (c *Cache) awaitVersion(ctx context.Context, target string, heldUp func(error)) error {
+func (c cacheCheck) awaitVersion(ctx context.Context, target string) error {
 	began := time.Now()
-	version, advancedAt := c.version(), began
+	version, advancedAt := c.cache.version(), began
 	return wait.PollUntilContextCancel(ctx, gatePollInterval, true, func(context.Context) (bool, error) {
-		if current := c.version(); current != version {
+		if current := c.cache.version(); current != version {
 			version, advancedAt = current, time.Now()
 		}
-		if isAtLeast(version, target) || c.isIgnored() {
+		if replay.IsAtLeast(version, target) || c.cache.isIgnored() {
 			return true, nil
 		}
 		if time.Since(began) >= checkPause {
-			heldUp(fmt.Errorf("the sidecar's watch of %s is behind the API server", c.name))
+			c.heldUp(fmt.Errorf("the sidecar's watch of %s is behind the API server", c.cache.name))
 		}
 		if time.Since(advancedAt) >= standstill {
-			c.restartWatch(ctx, version)
+			c.cache.restartWatch(ctx, version)
 		}
 		return false, nil
 	})

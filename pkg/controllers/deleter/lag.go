@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
 
@@ -22,6 +23,9 @@ const (
 	recentFor = 5 * time.Second
 	// usualClaimLag is how long after the release the cache may have the PVC before anything is read.
 	usualClaimLag = time.Second
+	// nextCauseAfter is how long an event about a check of the caches stands before another cause replaces
+	// it. A failing API server gives many different errors, and each waiting PV would report them all.
+	nextCauseAfter = 5 * time.Minute
 )
 
 var errClaimCached = errors.New("the deletion waits until the sidecar's watch of PVCs shows that the volume's PVC is gone, " +
@@ -151,6 +155,22 @@ func (c *Controller) handleLag(ctx context.Context, pv *corev1.PersistentVolume,
 			return loop.RequeueAfter(0)
 		}
 	}
-	c.reportWait(ctx, pv, judgement{Action: deleteguard.AwaitSidecar, Cause: cause})
+	if !c.trackQuietWait(pv) {
+		c.reportLag(ctx, pv, cause)
+	}
 	return loop.RequeueAfter(pollInterval)
+}
+
+// reportLag says in an event why the deletion waits for the caches, unless the last event still stands.
+func (c *Controller) reportLag(ctx context.Context, pv *corev1.PersistentVolume, cause error) {
+	event := provisioning.EventDeletionWaits(cause)
+	namesObstacle := !errors.Is(cause, cluster.ErrUnchecked) && !errors.Is(cause, errClaimCached)
+
+	last := c.states.get(pv.UID).reported
+	age := time.Since(last.at)
+	mayReplace := !last.namesObstacle || (namesObstacle && age >= nextCauseAfter)
+	isNews := mayReplace && event.Message != last.message
+	if isNews || age >= remindEvery {
+		c.recordWait(ctx, pv, event, reportedWait{message: event.Message, at: time.Now(), namesObstacle: namesObstacle})
+	}
 }

@@ -38,7 +38,7 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 	c.metrics.failed(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
 		s.gaugeStatus = failing
-		s.reportedWait = "" // A later wait is reported again.
+		s.reported = reportedWait{} // A later wait is reported again.
 	})
 	c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	return c.retry(pv)

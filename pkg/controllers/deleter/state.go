@@ -52,10 +52,15 @@ type releaseState struct {
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.
 	awaitedRetries int
-	// reportedWait is the message of the last event that said why the deletion waits.
-	reportedWait string
-	// reportedAt is when that event was recorded.
-	reportedAt time.Time
+	reported       reportedWait
+}
+
+// reportedWait is the last event that said why the deletion waits.
+type reportedWait struct {
+	message string
+	at      time.Time
+	// namesObstacle is set if the event says what holds up a check of the caches.
+	namesObstacle bool
 }
 
 // gaugeStatus is how the Prometheus gauges count a released PersistentVolume.

@@ -26,7 +26,7 @@ const (
 	quietWait = 5 * time.Second
 	// pollInterval is how often the caches are checked if no informer event will end a wait.
 	pollInterval = time.Second
-	// remindEvery is how often the event is repeated if a wait needs a repair. Events expire in an hour.
+	// remindEvery is how often the event is repeated if a wait may need a repair. Events expire in an hour.
 	remindEvery = 30 * time.Minute
 )
 
@@ -150,20 +150,23 @@ func (c *Controller) reportWait(ctx context.Context, pv *corev1.PersistentVolume
 		return
 	}
 
-	pvState := c.states.get(pv.UID)
+	last := c.states.get(pv.UID).reported
 	needsRepair := verdict.Action == deleteguard.AwaitCluster || verdict.Failing
-	isReminderDue := needsRepair && time.Since(pvState.reportedAt) >= remindEvery
-	if pvState.reportedWait != event.Message || isReminderDue {
-		pvState = c.states.update(pv.UID, pv.Name, func(s *state) {
-			s.reportedWait = event.Message
-			s.reportedAt = time.Now()
-		})
-		c.events.Record(pv, event)
-		klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
+	isReminderDue := needsRepair && time.Since(last.at) >= remindEvery
+	if last.message != event.Message || isReminderDue {
+		last = reportedWait{message: event.Message, at: time.Now()}
+		c.recordWait(ctx, pv, event, last)
 	}
 	if needsRepair { // The backoff may end later than the next reminder.
-		c.queue.AddAfter(pv.Name, time.Until(pvState.reportedAt.Add(remindEvery)))
+		c.queue.AddAfter(pv.Name, time.Until(last.at.Add(remindEvery)))
 	}
+}
+
+// recordWait records and logs the event, and remembers it as reported.
+func (c *Controller) recordWait(ctx context.Context, pv *corev1.PersistentVolume, event provisioning.Event, reported reportedWait) {
+	c.states.update(pv.UID, pv.Name, func(s *state) { s.reported = reported })
+	c.events.Record(pv, event)
+	klog.FromContext(ctx).V(2).Info("The deletion waits", "reason", event.Message)
 }
 
 // trackQuietWait starts the quietWait timer on its first call, and returns true until that timer ends.
