@@ -69,8 +69,8 @@ type (
 		// Changed reports that the content of the StorageClass differs from the recorded one. If
 		// Standing is Living, a changed VolumeAttributesClass or selected node counts too.
 		Changed bool
-		// HistoryLost reports that nobody can tell whether the PersistentVolume has existed; see
-		// Operation.MayBeOutdated.
+		// HistoryLost reports that nobody can tell whether the PersistentVolume has existed, and that
+		// the claim may have had the volume; see Operation.MayHaveBeenBound.
 		HistoryLost bool
 
 		topology topologyState

@@ -22,11 +22,19 @@ var errHistoryLost = errors.New("the API server's history no longer shows whethe
 	"so the volume may hold data")
 
 // MayBeOutdated reports whether the history of the missing PersistentVolume must be read before the
-// operation continues. claim is nil if it is gone. A claim that is unbound or has another volume proves
-// that it never had this one, and so does a record that was written after the operation was orphaned.
+// operation continues. claim is nil if it is gone. Even a volume that its claim has never had can hold
+// data, because an administrator may have given its PersistentVolume to another claim.
 func (op Operation) MayBeOutdated(claim *corev1.PersistentVolumeClaim) bool {
-	return op.RecordedAt.PVs != "" && !op.Progress.IsOrphaned() &&
-		(claim == nil || claim.Spec.VolumeName == op.Plan.VolumeName())
+	return op.recordUnchecked && IsOrphaned(claim)
+}
+
+// MayHaveBeenBound reports whether the claim may have had the volume, which must then be kept if its
+// history is lost. A claim that doesn't name the volume has never had it, and neither has one whose
+// record was written after the operation was orphaned. Keeping those volumes too would leave one behind
+// for each such operation whenever the API server restarts.
+func (op Operation) MayHaveBeenBound(claim *corev1.PersistentVolumeClaim) bool {
+	isGoneOrNamesVolume := claim == nil || claim.Spec.VolumeName == op.Plan.VolumeName()
+	return isGoneOrNamesVolume && !op.Progress.IsOrphaned()
 }
 
 // WhyUnattended explains why the volume of an operation with Unattended is kept.

@@ -96,7 +96,7 @@ type Operation struct {
 	Recorded bool
 	// Recovered reports that an earlier process started the operation.
 	Recovered bool
-	// RecordedAt has the versions in the record of a recovered operation, until its claim is Observed.
+	// RecordedAt has the versions in the record of a recovered operation. Early releases wrote none.
 	RecordedAt Versions
 	// BusySince is when the driver began to answer that it is busy. Any other answer resets it.
 	BusySince time.Time
@@ -126,6 +126,9 @@ type Operation struct {
 	// any. It is retried if the driver refuses the request for the changed class.
 	rejected rejectedPV
 
+	// recordUnchecked reports that the operation comes from the record of an earlier process, and that
+	// its claim has not been Observed since.
+	recordUnchecked bool
 	// topologyCompared reports that this process has compared the request's topology with the cluster's.
 	topologyCompared bool
 }

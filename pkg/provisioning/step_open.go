@@ -201,6 +201,7 @@ func (m Machine) resumeRecovered(in Recovered, now time.Time) (State, []Action) 
 	op.BusySince = now
 	op.Progress.Open = true
 	op.RecordedAt = in.Takeover.Versions
+	op.recordUnchecked = !in.Takeover.At.IsZero() // The marker of a pre-release comes without a takeover.
 
 	delayEnds := in.Takeover.At.Add(min(m.CreateTimeout(in.Plan.Request), maxTakeoverDelay))
 	if in.Takeover.OtherPod {
@@ -228,7 +229,7 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 	s.Progress.WaitingSince = trueSince(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = trueSince(s.nodeGoneSince, in.NodeGone, now)
 	s.Operation = s.withRepeatLimit(in, spacing, now)
-	s.RecordedAt = Versions{} // From now on, this process sees what becomes of the claim.
+	s.recordUnchecked = false // From now on, this process sees what becomes of the claim.
 	if in.HistoryLost {
 		s.Progress.Unattended = true
 		s.Progress.HistoryLost = true

@@ -45,6 +45,11 @@ func TestStep(t *testing.T) {
 			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now, Progress: Progress{Open: true}}},
 			[]string{"ReleaseSource"},
 		},
+		"a record may be outdated even without versions": {
+			nil, Recovered{Plan: modelPlan, Takeover: Takeover{At: now}},
+			Uncertain{Operation{Plan: modelPlan, Calls: unknownCalls(now), Recorded: true, Recovered: true, BusySince: now, Progress: Progress{Open: true}, recordUnchecked: true}},
+			[]string{"ReleaseSource"},
+		},
 		"a finished operation is not repeated, even without its PersistentVolume": {
 			nil, Recovered{Plan: modelPlan, Progress: Progress{CutOff: true, EndsAt: now}}, nil, []string{"EndOperation", "ReleaseSource"},
 		},

@@ -19,9 +19,13 @@ type volumeControllers struct {
 
 func newVolumeControllers(cfg kit.Setup, informers *cluster.Informers) (*volumeControllers, error) {
 	parts := cfg.Parts()
+	if cfg.Operations != nil {
+		cfg.Operations.Versions = informers.Versions
+	}
+	pvHistory := history.Reader{Client: cfg.Client, Owns: parts.Reader.Instance().Owns}
 	create := provisioner.Config{
 		Parts: parts, Informers: informers, Driver: cfg.Driver, LeaseEvents: cfg.Recorder, Operations: cfg.Operations,
-		History:       history.NewInquirer(nil), // These records have no versions, so it is never asked.
+		History:       history.NewInquirer(pvHistory.Existed),
 		SnapshotPolls: cfg.Snapshots, MayCall: func() error { return nil },
 		CreateTimeout: cfg.TimeoutOf, Workers: cfg.CreateWorkers, MaxPerSource: cfg.MaxCreatesPerSource,
 	}

@@ -130,6 +130,17 @@ var otherFaults = []fault{
 	unit("VersionsNotRecorded", operations, "TestVersionsFollowTheWritesAndCauseNone", shortcut{operations, "withVersions", "e.content"}),
 	// After a restart of the API server, it assumes that the PV has never existed.
 	unit("EtcdNotAsked", "pkg/cluster/history", "TestExisted", shortcut{"pkg/cluster/history", "askEtcd", "false, nil"}),
+	// It believes a watch that may lag, although the API server is slow and etcd can't tell.
+	unit("SlowHistoryTrusted", "pkg/cluster/history", "TestExisted", shortcut{"pkg/cluster/history", "doubtAboutWatchCache", "nil"}),
+	// It believes such a watch although the PVC names the volume.
+	unit("NamedVolumeOverlooked", "pkg/cluster/history", "TestExisted", shortcut{"pkg/cluster/history", "namesVolume", "false"}),
+	// It asks nothing about a volume that was never bound to its PVC.
+	unit("UnboundVolumeNotAsked", provisioner, "TestHistoryDecidesAboutARecoveredVolume",
+		shortcut{"pkg/provisioning", "MayBeOutdated", "op.recordUnchecked && op.MayHaveBeenBound(claim)"}),
+	// It deletes a volume whose history is lost.
+	unit("LostHistoryErases", provisioner, "TestHistoryDecidesAboutARecoveredVolume", shortcut{"pkg/provisioning", "MayHaveBeenBound", "false"}),
+	// It keeps such a volume although its PVC has never had it.
+	unit("LostHistoryKeepsAll", provisioner, "TestHistoryDecidesAboutARecoveredVolume", shortcut{"pkg/provisioning", "MayHaveBeenBound", "true"}),
 	// It repeats an unattended clone over the files that a user may have retained.
 	unit("UnattendedCopyReplayed", provisioner, "TestHistoryDecidesAboutARecoveredVolume",
 		shortcut{"pkg/provisioning", "mayOverwrite", "false"}),

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,34 +13,27 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/replay"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
-)
-
-const (
-	// watchSeconds is the timeout of the watch. The API server sends a bookmark about two seconds before
-	// a watch times out, and that usually ends the question sooner.
-	watchSeconds = 3
-	// requestLimit ends a request that the API server doesn't end.
-	requestLimit = 10 * time.Second
-	// slowList is how long the API server waits for its own cache before it gives up on it for a list.
-	// A watch reads that cache in any case, and would then lack the latest changes.
-	slowList = 3 * time.Second
 )
 
 // ErrLost means that nobody can tell whether the PersistentVolume has existed, so a retry is useless.
 var ErrLost = errors.New("the history is lost")
 
-// errSearchFailed means that a request of the search in etcd has failed, although the history may exist.
-var errSearchFailed = errors.New("the search in etcd's history has failed")
-
-// noTrace is why etcd can't show the last moment of a claim, however often it is asked.
-type noTrace string
-
-func (n noTrace) Error() string { return string(n) }
+var (
+	// errSearchFailed means that a request of the search in etcd has failed, although the history may exist.
+	errSearchFailed = errors.New("the search in etcd's history has failed")
+	// errNoTrace means that the claim is gone or doesn't name the volume, and that etcd can't tell more,
+	// however often it is asked.
+	errNoTrace = errors.New("etcd can't tell")
+	// errStillNamed means that etcd can't tell either. A user can also write that name, so it proves
+	// nothing while the claim may still need a volume.
+	errStillNamed     = errors.New("the PVC still names the volume")
+	errGoalNotReached = errors.New("the watch of the PersistentVolume has not reached the present")
+)
 
 // Question asks whether the PersistentVolume of a recorded operation has existed.
 type Question struct {
@@ -62,120 +56,124 @@ type Reader struct {
 func (r Reader) Existed(ctx context.Context, q Question) (bool, error) {
 	began := time.Now()
 	pv, present, err := r.pvAt(ctx, q, latest)
-	switch since, sinceErr := parseVersion(q.Since.PVs); {
+	if err != nil {
+		return false, err
+	}
+	if pv != nil && r.Owns(pv) {
+		return true, nil
+	}
+
+	existed, err := r.askPast(ctx, q, present, time.Since(began))
+	if pv != nil && errors.Is(err, ErrLost) {
+		return false, nil // Another node or driver has served the claim, with a volume of the same name.
+	}
+	return existed, err
+}
+
+// askPast looks for the PersistentVolume between the record and the version present, which comes from
+// a list that has taken listTime.
+func (r Reader) askPast(ctx context.Context, q Question, present uint64, listTime time.Duration) (bool, error) {
+	since, err := parseVersion(q.Since.PVs)
+	switch {
+	case q.Since.PVs == "":
+		return false, fmt.Errorf("%w: the record has no resource versions", ErrLost)
 	case err != nil:
 		return false, err
-	case pv != nil:
-		return r.Owns(pv), nil
-	case sinceErr != nil:
-		return false, sinceErr
 	case since > present: // A watch would show nothing, as if nothing had happened.
 		return false, fmt.Errorf("%w: the record is newer than the API server's data", ErrLost)
-	case time.Since(began) >= slowList:
-		return false, errors.New("the API server is slow, so its watches may lag")
 	}
 
-	existed, err := r.askWatch(ctx, q, present)
-	if !apierr.Expired(err) && !apierrors.IsForbidden(err) {
-		return existed, err
-	}
-
-	// An API server that has restarted has no history, but etcd keeps one for a few minutes.
-	existed, etcdErr := r.askEtcd(ctx, q)
+	existed, end, watchErr := r.askWatch(ctx, q, present)
 	switch {
-	case etcdErr == nil:
+	case existed, end == replay.Reached:
 		return existed, nil
-	case errors.As(etcdErr, new(noTrace)), apierr.Refused(etcdErr):
-		return false, fmt.Errorf("%w: %w; and %w", ErrLost, err, etcdErr)
+	case watchErr != nil && !apierr.Expired(watchErr) && !apierrors.IsForbidden(watchErr):
+		return false, fmt.Errorf("watch PersistentVolume %s: %w", q.PV, watchErr)
 	}
-	return false, fmt.Errorf("%w: %w", errSearchFailed, etcdErr)
+
+	// The API server's watch cache may lag, or may have lost its history in a restart, but etcd keeps one
+	// for a few minutes.
+	existed, err = r.askEtcd(ctx, q)
+	switch {
+	case err == nil:
+		return existed, nil
+	case errors.Is(err, errNoTrace) && end == replay.OnTime:
+		return false, doubtAboutWatchCache(listTime)
+	case errors.Is(err, errNoTrace), errors.Is(err, errStillNamed), apierr.Refused(err):
+		return false, fmt.Errorf("%w: %w; and %w", ErrLost, cmp.Or(watchErr, errGoalNotReached), err)
+	}
+	return false, fmt.Errorf("%w: %w", errSearchFailed, err)
 }
 
-// askWatch reports whether the PersistentVolume has changed between the record and the version present.
-func (r Reader) askWatch(ctx context.Context, q Question, present uint64) (bool, error) {
-	errEndless := fmt.Errorf("%w: the watch of the PersistentVolume doesn't end", ErrLost)
-	ctx, cancel := context.WithTimeoutCause(ctx, requestLimit, errEndless)
+// doubtAboutWatchCache returns an error if a watch that has ended on time may lack the latest changes.
+func doubtAboutWatchCache(listTime time.Duration) error {
+	if listTime >= replay.SlowList {
+		return errors.New("the API server is slow, so its watches may lag")
+	}
+	return nil
+}
+
+// askWatch reports whether a replay up to the version present shows the PersistentVolume. If it does,
+// the other results don't matter.
+func (r Reader) askWatch(ctx context.Context, q Question, present uint64) (existed bool, _ replay.End, _ error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	options := byName(q.PV, latest)
-	options.ResourceVersion = q.Since.PVs
-	options.AllowWatchBookmarks = true
-	options.TimeoutSeconds = new(int64(watchSeconds))
-	began := time.Now()
-	w, err := r.Client.CoreV1().PersistentVolumes().Watch(ctx, options)
-	if err == nil {
-		defer w.Stop()
-		var existed, isComplete bool
-		if existed, isComplete, err = r.follow(ctx, w, present); isComplete {
-			return existed, nil
+	end, err := replay.Changes(ctx, replay.Request{
+		Watch:         r.Client.CoreV1().PersistentVolumes().Watch,
+		FieldSelector: byName(q.PV, latest).FieldSelector,
+		From:          q.Since.PVs,
+		Goal:          strconv.FormatUint(present, 10),
+		Timeout:       replay.BookmarkTimeout,
+	}, func(object metav1.Object) {
+		if pv, isPV := object.(*corev1.PersistentVolume); isPV && r.Owns(pv) {
+			existed = true
+			cancel()
 		}
-	}
-
-	switch {
-	case ctx.Err() != nil:
-		return false, context.Cause(ctx)
-	case err != nil:
-		return false, fmt.Errorf("watch PersistentVolume %s: %w", q.PV, err)
-	case time.Since(began) < watchSeconds*time.Second: // The connection broke, or the API server is stopping.
-		return false, fmt.Errorf("the watch of PersistentVolume %s has ended early", q.PV)
-	}
-	return false, nil
-}
-
-// follow reads the watch until an event answers the question, which sets isComplete, or until it ends.
-func (r Reader) follow(ctx context.Context, w watch.Interface, present uint64) (existed, isComplete bool, _ error) {
-	for {
-		select {
-		case <-ctx.Done():
-			return false, false, context.Cause(ctx)
-		case event, open := <-w.ResultChan():
-			pv, isPV := event.Object.(*corev1.PersistentVolume)
-			switch {
-			case !open:
-				return false, false, nil
-			case !isPV:
-				return false, false, apierrors.FromObject(event.Object)
-			case event.Type != watch.Bookmark && r.Owns(pv):
-				return true, true, nil
-			}
-			if version, err := parseVersion(pv.ResourceVersion); err == nil && version >= present {
-				return false, true, nil
-			}
-		}
-	}
+	})
+	return existed, end, err
 }
 
 // askEtcd judges by the last moment of the deleted claim. Without a PersistentVolume or a binding at
 // that moment, no pod has used the volume through the claim.
 func (r Reader) askEtcd(ctx context.Context, q Question) (bool, error) {
-	claim, version, err := r.lastStateOfClaim(ctx, q)
-	if err != nil {
-		return false, err
-	}
-	pv, _, err := r.pvAt(ctx, q, version)
+	claim, present, err := r.claimAt(ctx, q, latest)
 	switch {
+	case err != nil:
+		return false, err
+	case namesVolume(claim, q):
+		return false, errStillNamed
+	case claim != nil: // It has never been bound to the volume, because that can't be undone.
+		return false, nil
+	}
+
+	var pv *corev1.PersistentVolume
+	claim, version, err := r.lastStateOfClaim(ctx, q, present)
+	if err == nil {
+		pv, _, err = r.pvAt(ctx, q, version)
+	}
+	switch {
+	case apierr.Refused(err) && !namesVolume(claim, q):
+		return false, fmt.Errorf("%w: %w", errNoTrace, err)
 	case err != nil:
 		return false, err
 	case pv != nil:
 		return r.Owns(pv), nil
 	}
-	return claim.Spec.VolumeName == q.PV, nil
+	return namesVolume(claim, q), nil
+}
+
+func namesVolume(claim *corev1.PersistentVolumeClaim, q Question) bool {
+	return claim != nil && claim.Spec.VolumeName == q.PV
 }
 
 // lastStateOfClaim finds by bisection the last version of the API server at which the claim existed.
-func (r Reader) lastStateOfClaim(ctx context.Context, q Question) (*corev1.PersistentVolumeClaim, uint64, error) {
-	last, gone, err := r.claimAt(ctx, q, latest)
-	since, sinceErr := parseVersion(q.Since.Claims)
-	switch {
-	case err != nil:
-		return nil, 0, err
-	case last != nil && last.Spec.VolumeName == q.PV:
-		// A user can also write that name, so it proves nothing while the claim may still need a volume.
-		return nil, 0, noTrace("the PVC still names the volume")
-	case last != nil: // Only the cache lacked the claim, as that of a node does for other nodes' claims.
-		return last, gone, nil
-	case sinceErr != nil:
-		return nil, 0, noTrace("the record has no version of the PVC")
+func (r Reader) lastStateOfClaim(
+	ctx context.Context, q Question, gone uint64,
+) (last *corev1.PersistentVolumeClaim, version uint64, _ error) {
+	since, err := parseVersion(q.Since.Claims)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w: the record has no version of the PVC", errNoTrace)
 	}
 
 	// The claim existed at since, and doesn't at gone. A compacted version counts as too early, so the
@@ -193,7 +191,7 @@ func (r Reader) lastStateOfClaim(ctx context.Context, q Question) (*corev1.Persi
 		}
 	}
 	if last == nil {
-		return nil, 0, noTrace("etcd no longer has the deletion of the PVC")
+		return nil, 0, fmt.Errorf("%w: it no longer has the deletion of the PVC", errNoTrace)
 	}
 	return last, early, nil
 }
@@ -203,7 +201,7 @@ const latest = 0
 
 // pvAt returns the PersistentVolume at a version, or nil if there was none, and the version of the list.
 func (r Reader) pvAt(ctx context.Context, q Question, version uint64) (*corev1.PersistentVolume, uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	ctx, cancel := context.WithTimeout(ctx, replay.ListLimit)
 	defer cancel()
 	list, err := r.Client.CoreV1().PersistentVolumes().List(ctx, byName(q.PV, version))
 	if err != nil {
@@ -218,7 +216,7 @@ func (r Reader) pvAt(ctx context.Context, q Question, version uint64) (*corev1.P
 
 // claimAt is like pvAt, for the claim. Another claim with the same name doesn't count.
 func (r Reader) claimAt(ctx context.Context, q Question, version uint64) (*corev1.PersistentVolumeClaim, uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+	ctx, cancel := context.WithTimeout(ctx, replay.ListLimit)
 	defer cancel()
 	list, err := r.Client.CoreV1().PersistentVolumeClaims(q.Claim.Namespace).List(ctx, byName(q.Claim.Name, version))
 	if err != nil {

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +20,8 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/replay"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
@@ -34,8 +38,10 @@ type server struct {
 	question Question
 	claim    *corev1.PersistentVolumeClaim
 	requests int
-	// intercept can change a request, or refuse it with an error.
-	intercept func(*http.Request) error
+	// intercepts can change a request, or refuse it with an error.
+	intercepts []func(*http.Request) error
+	// silentFor, if set, is how long a watch stays open without showing anything.
+	silentFor time.Duration
 }
 
 func newServer(t *testing.T) *server {
@@ -62,8 +68,8 @@ func (s *server) write(err error) {
 func (s *server) RoundTrip(raw *http.Request) (*http.Response, error) {
 	s.requests++
 	var refusal error
-	if s.intercept != nil {
-		refusal = s.intercept(raw)
+	for _, intercept := range s.intercepts {
+		refusal = cmp.Or(refusal, intercept(raw))
 	}
 	r, err := fakeapi.Parse(raw)
 	switch {
@@ -71,6 +77,10 @@ func (s *server) RoundTrip(raw *http.Request) (*http.Response, error) {
 		return nil, err
 	case refusal != nil:
 		return r.Refuse(refusal), nil
+	case s.silentFor > 0 && raw.URL.Query().Has("watch"):
+		body, writer := io.Pipe()
+		time.AfterFunc(s.silentFor, func() { writer.Close() })
+		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: body}, nil
 	}
 	return s.Serve(raw.Context(), r, fakeapi.UpToDate{}), nil
 }
@@ -113,29 +123,46 @@ func removeClaim(s *server) {
 
 func recreateClaim(s *server) { s.write(s.Tracker().Add(fixture.Claim("data").UID("2").Obj())) }
 
+func dropVersions(s *server)     { s.question.Since = provisioning.Versions{} }
+func dropClaimVersion(s *server) { s.question.Since.Claims = "" }
+
+// lag makes watches end on time, without their events. stall makes them end too late to prove anything.
+func lag(s *server)   { s.silentFor = replay.BookmarkTimeout }
+func stall(s *server) { s.silentFor = time.Minute }
+
+func intercept(f func(*http.Request) error) step {
+	return func(s *server) { s.intercepts = append(s.intercepts, f) }
+}
+
 // refuse answers the requests that have the parameter with an error.
 func refuse(parameter string, err error) step {
-	return func(s *server) {
-		s.intercept = func(r *http.Request) error {
-			if r.URL.Query().Has(parameter) {
-				return err
-			}
-			return nil
+	return intercept(func(r *http.Request) error {
+		if r.URL.Query().Has(parameter) {
+			return err
 		}
-	}
+		return nil
+	})
+}
+
+// delay holds back the requests that have the parameter.
+func delay(parameter string, d time.Duration) step {
+	return intercept(func(r *http.Request) error {
+		if r.URL.Query().Has(parameter) {
+			time.Sleep(d)
+		}
+		return r.Context().Err()
+	})
 }
 
 // proxy drops the bookmarks, and gives watches another timeout.
 func proxy(seconds string) step {
-	return func(s *server) {
-		s.intercept = func(r *http.Request) error {
-			query := r.URL.Query()
-			query.Del("allowWatchBookmarks")
-			query.Set("timeoutSeconds", seconds)
-			r.URL.RawQuery = query.Encode()
-			return nil
-		}
-	}
+	return intercept(func(r *http.Request) error {
+		query := r.URL.Query()
+		query.Del("allowWatchBookmarks")
+		query.Set("timeoutSeconds", seconds)
+		r.URL.RawQuery = query.Encode()
+		return nil
+	})
 }
 
 func TestExisted(t *testing.T) {
@@ -143,25 +170,38 @@ func TestExisted(t *testing.T) {
 	bind := bindTo(pvName)
 	forbidden := apierrors.NewForbidden(corev1.Resource("persistentvolumes"), "", errors.New("no"))
 	broken := apierrors.NewInternalError(errors.New("broken"))
-	slow := func(s *server) { s.intercept = func(*http.Request) error { time.Sleep(slowList); return nil } }
+	slow := delay("fieldSelector", replay.SlowList)
+	refuseSearch := refuse("resourceVersionMatch", forbidden)
+	refuseClaims := intercept(func(r *http.Request) error {
+		if strings.HasSuffix(r.URL.Path, "claims") {
+			return forbidden
+		}
+		return nil
+	})
 	for name, tc := range map[string]struct {
 		story []step
 		// want is Pending if the question must be asked again.
 		want Answer
 	}{
-		"the PV came and went":           {[]step{savePV, bind, removeClaim, removePV}, Existed},
-		"the PV exists":                  {[]step{removeClaim, savePV}, Existed},
-		"there was no PV":                {[]step{removeClaim}, Never},
-		"the PV was of another node":     {[]step{saveOtherPV, bind, removeClaim, removePV}, Never},
-		"the watch needs no etcd":        {[]step{removeClaim, compact}, Never},
-		"a watch without bookmarks":      {[]step{removeClaim, proxy("3")}, Never},
-		"a watch that ends early":        {[]step{removeClaim, proxy("1")}, Pending},
-		"a watch that doesn't end":       {[]step{removeClaim, proxy("3600")}, Lost},
-		"a watch that fails":             {[]step{removeClaim, refuse("watch", broken)}, Pending},
-		"a list that fails":              {[]step{removeClaim, refuse("fieldSelector", forbidden)}, Pending},
-		"a server whose cache may lag":   {[]step{removeClaim, slow}, Pending},
-		"a record from before a restore": {[]step{removeClaim, func(s *server) { s.question.Since.PVs = "9999" }}, Lost},
-		"a version that is no number":    {[]step{removeClaim, func(s *server) { s.question.Since.PVs = "a" }}, Lost},
+		"the PV came and went":              {[]step{savePV, bind, removeClaim, removePV}, Existed},
+		"the PV was never bound":            {[]step{bindTo("other"), savePV, removePV}, Existed},
+		"the PV exists":                     {[]step{removeClaim, savePV}, Existed},
+		"there was no PV":                   {[]step{removeClaim}, Never},
+		"the PV was of another node":        {[]step{saveOtherPV, bind, removeClaim, removePV}, Never},
+		"another node's PV exists":          {[]step{saveOtherPV, bind, restart}, Never},
+		"another node's PV came after it":   {[]step{savePV, removePV, saveOtherPV, bind}, Existed},
+		"the watch needs no etcd":           {[]step{removeClaim, compact}, Never},
+		"a watch that begins late":          {[]step{removeClaim, compact, delay("watch", 12*time.Second)}, Never},
+		"a watch without bookmarks":         {[]step{removeClaim, proxy("3")}, Never},
+		"a watch that ends early":           {[]step{removeClaim, proxy("1")}, Pending},
+		"a watch that doesn't end":          {[]step{removeClaim, proxy("3600")}, Never},
+		"a watch that fails":                {[]step{removeClaim, refuse("watch", broken)}, Pending},
+		"a list that fails":                 {[]step{removeClaim, refuse("fieldSelector", forbidden)}, Pending},
+		"a list that takes almost too long": {[]step{removeClaim, delay("fieldSelector", replay.ListLimit-time.Second)}, Never},
+		"a server whose cache may lag":      {[]step{removeClaim, slow}, Never},
+		"a record without versions":         {[]step{removeClaim, dropVersions}, Lost},
+		"a record from before a restore":    {[]step{removeClaim, func(s *server) { s.question.Since.PVs = "9999" }}, Lost},
+		"a version that is no number":       {[]step{removeClaim, func(s *server) { s.question.Since.PVs = "a" }}, Lost},
 
 		"etcd: the PVC was bound":             {[]step{savePV, bind, removeClaim, removePV, restart}, Existed},
 		"etcd: the PV went before the PVC":    {[]step{savePV, bind, removePV, removeClaim, restart}, Existed},
@@ -176,8 +216,19 @@ func TestExisted(t *testing.T) {
 		"etcd: the deletion is compacted":     {[]step{removeClaim, restart, compact}, Lost},
 		"etcd: the PVC names the volume":      {[]step{savePV, bind, removePV, restart}, Lost},
 		"etcd: a list fails":                  {[]step{removeClaim, restart, refuse("resourceVersionMatch", broken)}, Pending},
-		"etcd: a list is refused":             {[]step{removeClaim, restart, refuse("resourceVersionMatch", forbidden)}, Lost},
-		"etcd: the record has no PVC version": {[]step{removeClaim, restart, func(s *server) { s.question.Since.Claims = "" }}, Lost},
+		"etcd: a list is refused":             {[]step{removeClaim, restart, refuseSearch}, Lost},
+		"etcd: the record has no PVC version": {[]step{removeClaim, restart, dropClaimVersion}, Lost},
+
+		"on time: etcd shows the PV":             {[]step{savePV, bind, removeClaim, removePV, lag}, Existed},
+		"on time: the deletion is compacted":     {[]step{removeClaim, compact, lag}, Never},
+		"on time: the search is refused":         {[]step{removeClaim, refuseSearch, lag}, Never},
+		"on time: the record has no PVC version": {[]step{removeClaim, dropClaimVersion, lag}, Never},
+		"on time: the PVC names the volume":      {[]step{savePV, bind, removePV, lag}, Lost},
+		"on time: the PVC can't be read":         {[]step{savePV, bind, removePV, refuseClaims, lag}, Lost},
+		"on time: a slow list, and etcd tells":   {[]step{removeClaim, slow, lag}, Never},
+		"on time: a slow list, and no trace":     {[]step{removeClaim, compact, slow, lag}, Pending},
+		"unproven: etcd shows the PV":            {[]step{savePV, bind, removeClaim, removePV, stall}, Existed},
+		"unproven: the deletion is compacted":    {[]step{removeClaim, compact, stall}, Lost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -139,9 +139,9 @@
 // 8 saves the PV with Retain, and the report is "unattended". A clone or restore is reported in row 3
 // instead, because a repeat could overwrite the files.
 //
-// Even a recent record can be outdated. So before row 3, a recovered operation whose PVC is gone asks
-// whether its PV has existed (resume_history.go). If so, it ends without a call. If nobody can tell, it
-// is unattended.
+// Even a recent record can be outdated. So before row 3, a recovered operation whose PVC needs no volume
+// asks whether its PV has existed (resume_history.go). If so, it ends without a call. If nobody can tell,
+// and the PVC may have had the volume, it is unattended.
 //
 // If no Lease could be written, the calls are the same, but the deleter has no record to wait for. A shutdown
 // makes at most one more call, and otherwise reports "unrecorded" (stop.go). A crash then loses the

@@ -64,6 +64,7 @@ func TestHistoryDecidesAboutARecoveredVolume(t *testing.T) {
 			w.change("c", func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeName = volume })
 		}
 	}
+	terminating := func(w *world) { w.terminate("c") }
 	deletedLongAgo := func(w *world) { deleted(w); w.pass(time.Hour) }
 	const lostHistory, otherProvisioner = "history no longer shows", "another provisioner may have served"
 	for name, tc := range map[string]struct {
@@ -80,8 +81,20 @@ func TestHistoryDecidesAboutARecoveredVolume(t *testing.T) {
 		"the PVC names the removed PV":  {meanwhile: naming(pvOfC), existed: true, wantQuestions: 1, wantVolumes: 1},
 		"the PV has never existed":      {meanwhile: deleted, wantQuestions: 1, wantReplays: 1},
 		"a clone has never had a PV":    {isClone: true, meanwhile: deleted, wantQuestions: 1, wantReplays: 1},
-		"the PVC has another volume":    {meanwhile: naming("other"), existed: true, wantReplays: 1},
-		"the record has no versions":    {lacksVersions: true, meanwhile: deleted, existed: true, wantReplays: 1},
+		"the PVC has another volume":    {meanwhile: naming("other"), existed: true, wantQuestions: 1, wantVolumes: 1},
+		"the PVC is being deleted":      {meanwhile: terminating, existed: true, wantQuestions: 1, wantVolumes: 1},
+		"the record has no versions": {
+			lacksVersions: true, meanwhile: deleted, err: history.ErrLost, wantQuestions: 1, wantReplays: 1, wantVolumes: 1, wantReport: lostHistory,
+		},
+		"the history is lost, and the PVC has another volume": {
+			meanwhile: naming("other"), err: history.ErrLost, wantQuestions: 1, wantReplays: 1,
+		},
+		"the history is lost, and the PVC is being deleted": {
+			meanwhile: terminating, err: history.ErrLost, wantQuestions: 1, wantReplays: 1,
+		},
+		"the history is lost, and the PVC names the volume": {
+			meanwhile: naming(pvOfC), err: history.ErrLost, wantQuestions: 1, wantReplays: 1, wantVolumes: 1, wantReport: lostHistory,
+		},
 		"the history is lost": {
 			meanwhile: deleted, err: history.ErrLost, wantQuestions: 1, wantReplays: 1, wantVolumes: 1, wantReport: lostHistory,
 		},
@@ -89,7 +102,7 @@ func TestHistoryDecidesAboutARecoveredVolume(t *testing.T) {
 			isClone: true, meanwhile: deleted, err: history.ErrLost, wantQuestions: 1, wantVolumes: 1, wantReport: lostHistory,
 		},
 		"an unattended clone": {
-			isClone: true, lacksVersions: true, meanwhile: deletedLongAgo, wantVolumes: 1, wantReport: otherProvisioner,
+			isClone: true, meanwhile: deletedLongAgo, wantQuestions: 1, wantVolumes: 1, wantReport: otherProvisioner,
 		},
 	} {
 		flags := withVersions
@@ -102,6 +115,10 @@ func TestHistoryDecidesAboutARecoveredVolume(t *testing.T) {
 				tc.meanwhile(w)
 				questions := w.historyAnswers(tc.existed, tc.err)
 				w.start()
+				w.pass(time.Second)
+				if claim := w.live("c"); claim != nil && claim.DeletionTimestamp != nil {
+					w.remove(claim)
+				}
 				w.releaseAndWait()
 
 				got := fmt.Sprint(questions.Load(), len(w.driver.createCalls())-1, w.driver.volumeCount())
@@ -135,21 +152,37 @@ func TestPendingCloneIsServedWhateverTheAgeOfItsRecord(t *testing.T) {
 	})
 }
 
-func TestOrphanedRecordNeedsNoHistory(t *testing.T) {
-	inWorld(t, withVersions, func(t *testing.T, w *world) {
-		w.driver.answers(madeInBad, madeInBad)
-		claim := w.claim("c")
-		w.pass(100 * time.Millisecond)
-		w.remove(claim)
-		w.pass(time.Second)
-		w.die()
-		w.historyAnswers(false, history.ErrLost)
-		w.start()
-		w.releaseAndWait()
-		if w.driver.volumeCount() != 0 {
-			t.Error("the volume is left")
-		}
-	})
+func TestVolumeOfAnOrphanedRecordIsKeptOnlyIfItsPVHasExisted(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		existed     bool
+		err         error
+		wantVolumes int
+	}{
+		"the PV has existed":       {existed: true, wantVolumes: 1},
+		"the PV has never existed": {},
+		"the history is lost":      {err: history.ErrLost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, withVersions, func(t *testing.T, w *world) {
+				w.driver.answers(always(madeInBad)...)
+				claim := w.claim("c")
+				w.pass(100 * time.Millisecond)
+				w.remove(claim)
+				w.pass(time.Second)
+				w.die()
+
+				w.driver.answers()
+				w.historyAnswers(tc.existed, tc.err)
+				w.start()
+				w.releaseAndWait()
+
+				if got := w.driver.volumeCount(); got != tc.wantVolumes {
+					t.Errorf("%d volumes, want %d", got, tc.wantVolumes)
+				}
+			})
+		})
+	}
 }
 
 // While the history can't be read, the record keeps its evidence across a second crash, and holds no worker.

@@ -89,7 +89,7 @@ type world struct {
 	silent bool
 	// verbosity is that of their log otherwise.
 	verbosity int
-	// pvExisted stands for the history of PersistentVolumes. It is needed if records have versions.
+	// pvExisted stands for the history of PersistentVolumes. By default, none has existed.
 	pvExisted func(context.Context, history.Question) (bool, error)
 	// secretTTL and secretEntries configure the cache of Secrets of the instances that start from now on.
 	secretTTL     time.Duration
@@ -106,6 +106,7 @@ func inWorld(t *testing.T, edit func(*setup), test func(t *testing.T, w *world))
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, api: newAPIServer(), events: &recorder{}, verbosity: 4}
 		w.driver = &scripted{begin: time.Now(), volumes: map[string]bool{}}
+		w.historyAnswers(false, nil)
 		w.cfg = newSetup(w.api)
 		w.cfg.Driver, w.cfg.Recorder = w.driver, w.events
 		if edit != nil {
