@@ -90,7 +90,8 @@ func newSidecar(ctx context.Context, o *options.Options, group *process.Group) (
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 
-	err = s.startHTTP(ctx, legacyregistry.DefaultGatherer, s.callMetrics.Gatherer(), s.registry, s.kubeRegistry)
+	processMetrics := election.WithMetrics(legacyregistry.DefaultGatherer)
+	err = s.startHTTP(ctx, processMetrics, s.callMetrics.Gatherer(), s.registry, s.kubeRegistry)
 	if err != nil {
 		return nil, err
 	}

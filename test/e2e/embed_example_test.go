@@ -59,12 +59,19 @@ func buildExample(t *testing.T, name string) string {
 	if err := format.Node(&source, files, examples[i].Play); err != nil {
 		t.Fatal(err)
 	}
-	binary := filepath.Join(t.TempDir(), "my-driver")
-	if err := os.WriteFile(binary+".go", source.Bytes(), 0o600); err != nil {
+	program := filepath.Join(t.TempDir(), "main.go")
+	if err := os.WriteFile(program, source.Bytes(), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return buildProgram(t, program)
+}
 
-	args := []string{"-ldflags=-s -w", "-o", binary, binary + ".go"}
+// buildProgram builds a program from its files, and returns the path of the binary. A relative path
+// begins at the root of the repository.
+func buildProgram(t *testing.T, files ...string) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "my-driver")
+	args := append([]string{"-ldflags=-s -w", "-o", binary}, files...)
 	if sidecar.HasRaceDetector() {
 		args = append([]string{"-race"}, args...)
 	}

@@ -3,6 +3,8 @@ package main
 const (
 	appNode    = "pkg/app/node.go"
 	appSidecar = "pkg/app/sidecar.go"
+
+	electionMetrics = "pkg/cluster/election/metrics.go"
 )
 
 var (
@@ -12,6 +14,7 @@ var (
 	serverClock = only("pkg/app", "TestDelaysAreCountedByTheClockOfTheAPIServer")
 	localClock  = replacedBy("*cluster.ServerClock", "{}")
 	kubeconfig  = only("pkg/app", "TestKubeconfigReachesTheClients")
+	twoElectors = only("pkg/cluster/election", "TestMetricsAreMergedWithThoseOfAnotherElector")
 )
 
 // replacedBy is the code for an expression of that type that has another value.
@@ -109,6 +112,13 @@ var wiringFaults = []coreFault{
 	{"LeaseNotReadAhead", only("pkg/app", "TestLeaseIsReadBeforeTheCachesHaveSynced"), appElection, "leader.ReadAhead(ctx)", skipped},
 	{"ElectionNotExpected", only("pkg/app", "TestElectionHasAMetricBeforeTheDriverConnects"), appSidecar, "setLock = election.ExpectElection()", skipped},
 	{"MetricsNotRegistered", only("pkg/app", "TestHTTPServerHasAllMetrics"), appControllers, "parts.Registerer = b.registry", skipped},
+	{
+		"ElectionMetricsUnserved", only("pkg/app", "TestHTTPServerHasAllMetrics"), appSidecar,
+		"processMetrics := election.WithMetrics(legacyregistry.DefaultGatherer)", followedBy("processMetrics = legacyregistry.DefaultGatherer"),
+	},
+	{"ElectorsNotMerged", twoElectors, electionMetrics, "f.GetName() == family.GetName()", unmet},
+	{"SameSeriesTwice", twoElectors, electionMetrics, "slices.EqualFunc(m.GetLabel(), series.GetLabel(), sameLabel)", unmet},
+	{"StandbyHidesLeader", twoElectors, electionMetrics, "value(series) > value(ours[i])", unmet},
 	{
 		"PanicEndsTheProcess", only("pkg/app", "TestPanicInClientGoIsCountedAndSurvived"),
 		"pkg/app/command.go", "utilruntime.ReallyCrash = false", skipped,

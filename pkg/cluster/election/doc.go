@@ -22,7 +22,8 @@
 //  4. standby.go watches the Lease while another process holds it.
 //  5. renew.go renews it while this process leads.
 //
-// leaseclient.go sends their requests, and logs those that fail.
+// leaseclient.go sends their requests, and logs those that fail. metrics.go has the metrics, and
+// merges them with those of other electors in the process.
 //
 // # Taking over
 //

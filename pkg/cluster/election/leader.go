@@ -10,8 +10,6 @@ import (
 
 	coordinationv1client "k8s.io/client-go/kubernetes/typed/coordination/v1"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
-	"k8s.io/component-base/metrics"
-	"k8s.io/component-base/metrics/legacyregistry"
 )
 
 const (
@@ -119,7 +117,6 @@ func NewLeader(cfg Config) (*Leader, error) {
 	name := LeaseName(cfg.Lock)
 	l := &Leader{cfg: &cfg, name: name, standby: newStandby(&cfg, name), changed: make(chan struct{})}
 	l.client = newLeaseClient(&cfg, name, l.Leading)
-	registerMetrics()
 	l.setLeading(false)
 	return l, nil
 }
@@ -262,32 +259,4 @@ func (l *Leader) noteRenewal(sent time.Time) {
 func (l *Leader) wake() {
 	close(l.changed)
 	l.changed = make(chan struct{})
-}
-
-// These metrics have the same names and meanings as client-go's.
-var (
-	masterStatus = metrics.NewGaugeVec(&metrics.GaugeOpts{
-		Name:           "leader_election_master_status",
-		StabilityLevel: metrics.ALPHA,
-		Help:           "1 if this process holds the Lease with that name, 0 if it is on standby.",
-	}, []string{"name"})
-	slowRenewals = metrics.NewCounterVec(&metrics.CounterOpts{
-		Name:           "leader_election_slowpath_total",
-		StabilityLevel: metrics.ALPHA,
-		Help:           "Renewals of the lease with that name that needed more than one request.",
-	}, []string{"name"})
-)
-
-var registerMetrics = sync.OnceFunc(func() { legacyregistry.MustRegister(masterStatus, slowRenewals) })
-
-// ExpectElection exports leader_election_master_status as 0 before there is a Leader, so that a
-// process that never gets that far still shows that it isn't leading. The metric's label for the
-// name of the Lease is empty until setLock is called with Config.Lock.
-func ExpectElection() (setLock func(string)) {
-	registerMetrics()
-	masterStatus.WithLabelValues("").Set(0)
-	return func(lock string) {
-		masterStatus.WithLabelValues(LeaseName(lock)).Set(0)
-		masterStatus.DeleteLabelValues("")
-	}
 }
