@@ -6,6 +6,10 @@ import (
 	"os"
 	"runtime/debug"
 
+	// This registers the rest_client_* metrics. client-go accepts one such registration in a process,
+	// so package app leaves it to the program: a driver that embeds the sidecar may have its own.
+	_ "k8s.io/component-base/metrics/prometheus/restclient"
+
 	"github.com/csi-sidecars/external-provisioner/pkg/app"
 )
 

@@ -23,7 +23,10 @@ var foreignMetrics = []string{
 }
 
 // rarelyServed are metrics that are served only after events that this test does not cause.
-var rarelyServed = []string{"leader_election_slowpath_total", "controller_panics_recovered_total", "controller_volume_reported_timestamp_seconds"}
+var rarelyServed = []string{
+	"leader_election_slowpath_total", "controller_panics_recovered_total", "controller_volume_reported_timestamp_seconds",
+	"rest_client_request_retries_total",
+}
 
 var (
 	typeLine   = regexp.MustCompile(`(?m)^# TYPE ([a-zA-Z_:][\w:]*) (\w+)$`)
