@@ -43,6 +43,18 @@ func Denied(err error) bool {
 	return code == http.StatusUnauthorized || code == http.StatusForbidden
 }
 
+// ServerFailed reports whether err is a 5xx. That can also come from a proxy, or from a webhook that is down.
+func ServerFailed(err error) bool {
+	code, _ := statusCode(err)
+	return code >= http.StatusInternalServerError
+}
+
+// Busy reports whether the API server works, but has too many requests (429). A watch cache that has
+// lost etcd sends a 429 too, and only the message shows that.
+func Busy(err error) bool {
+	return apierrors.IsTooManyRequests(err) && !strings.Contains(err.Error(), "storage is (re)initializing")
+}
+
 // Expired reports whether the API server no longer has the resource version of a list or watch (410).
 func Expired(err error) bool { return apierrors.IsResourceExpired(err) || apierrors.IsGone(err) }
 

@@ -34,6 +34,12 @@ func TestResponses(t *testing.T) {
 		if !Answered(err) || Refused(err) != want.refused || Denied(err) != want.denied {
 			t.Errorf("%d: answered %v, refused %v, denied %v, want %+v", code, Answered(err), Refused(err), Denied(err), want)
 		}
+		if got := ServerFailed(err); got != (code >= http.StatusInternalServerError) {
+			t.Errorf("%d: ServerFailed returns %v", code, got)
+		}
+		if got := Busy(err); got != (code == http.StatusTooManyRequests) {
+			t.Errorf("%d: Busy returns %v", code, got)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
@@ -20,9 +21,18 @@ const (
 	probeTimeout = 30 * time.Second
 	// silenceWarning is how long a claim waits without a Warning if the probes get no response at all.
 	silenceWarning = 5 * time.Second
+	// saveDoubt is how long probes don't count after a PersistentVolume has got a 500, because reads
+	// still work when etcd is full. A leader that can't write exits in that time, unless its lease is
+	// unusually long. The doubt must end, because a webhook may fail only some PersistentVolumes.
+	saveDoubt = 30 * time.Second
 )
 
-var errNoResponse = errors.New("no response")
+var (
+	errNoResponse = errors.New("list PersistentVolumes: no response")
+	// errSavesFail doesn't quote the API server, because its error is about the volume of another claim.
+	errSavesFail = errors.New("another PersistentVolume could not be saved because of an internal error " +
+		"of the API server, as when etcd is full or a webhook is down")
+)
 
 // apiProbe finds out whether the API server still serves this process when an operation can't be
 // recorded. If only Leases fail, the driver is called anyway. But if the PersistentVolume can't be
@@ -41,6 +51,8 @@ type apiProbe struct {
 	alive chan struct{}
 	// err is the last failure of a probe since the last sign of life.
 	err error
+	// savesFailSince is the time of the first 500 to a PersistentVolume since one was saved, or zero.
+	savesFailSince time.Time
 }
 
 func newAPIProbe(send func(context.Context) error) *apiProbe {
@@ -82,9 +94,8 @@ func (a *apiProbe) probe(ctx context.Context) {
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch {
-	case err == nil, apierrors.IsTooManyRequests(err):
-		// A 429 is an answer too, or API Priority and Fairness could leave all claims Pending.
+	switch err := a.judge(err); {
+	case err == nil:
 		if a.err != nil {
 			klog.FromContext(ctx).Info("The API server answers again")
 		}
@@ -97,12 +108,35 @@ func (a *apiProbe) probe(ctx context.Context) {
 	}
 }
 
+// judge returns nil if the result of a probe is a sign of life, and otherwise the reason why it isn't.
+// The caller must hold mu.
+func (a *apiProbe) judge(err error) error {
+	switch {
+	case err != nil && !apierr.Busy(err):
+		// A busy server is alive, or API Priority and Fairness could leave all claims Pending.
+		return fmt.Errorf("list PersistentVolumes: %w", err)
+	case time.Since(a.savesFailSince) < saveDoubt:
+		return errSavesFail
+	}
+	return nil
+}
+
+// noteSaveError takes the error of a request to create a PersistentVolume.
+func (a *apiProbe) noteSaveError(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if apierrors.IsInternalError(err) && a.savesFailSince.IsZero() {
+		a.savesFailSince = time.Now()
+	}
+}
+
 // noteSaved takes a saved PersistentVolume as a sign of life. If its operation was recorded and no
 // claim is waiting, it doesn't count. The sign would then predate the failure of the Leases, and let
 // a whole burst through in the second after the sidecar has lost its permissions.
 func (a *apiProbe) noteSaved(wasRecorded bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.savesFailSince = time.Time{}
 	if !wasRecorded || a.alive != nil {
 		a.noteAlive()
 	}
@@ -149,7 +183,7 @@ func (a *apiProbe) await(ctx context.Context, since time.Time, warn func(error))
 		}
 		if err := a.cause(time.Since(since)); err != nil && !hasWarned {
 			hasWarned = true
-			warn(fmt.Errorf("list PersistentVolumes: %w", err))
+			warn(err)
 		}
 	}
 }

@@ -3,12 +3,16 @@ package provisioner
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
@@ -25,6 +29,12 @@ var (
 	errRefusedConnection = errors.New("connection refused")
 	errRBAC              = apierrors.NewForbidden(corev1.Resource("leases"), "", errors.New(`cannot use resource "leases" in API group "x"`))
 	errQuota             = apierrors.NewForbidden(corev1.Resource("leases"), "", errors.New("exceeded quota"))
+	errEtcdFull          = &apierrors.StatusError{ErrStatus: metav1.Status{
+		Code:    http.StatusInternalServerError,
+		Message: "etcdserver: mvcc: database space exceeded",
+	}}
+	errEtcdLost = apierrors.NewTooManyRequests("storage is (re)initializing: etcdserver: no leader", 1)
+	errWebhook  = apierrors.NewInternalError(errors.New("failed calling webhook"))
 )
 
 // failRequests lets the requests for one resource, or for all, fail with leaseErr, and the probes with probeErr. It
@@ -98,6 +108,124 @@ func TestNoVolumeLeaksWhileTheAPIServerIsAway(t *testing.T) {
 			})
 		})
 	}
+}
+
+// etcd fails in a burst, and the leader exits because it can't renew its lease. The claims are deleted
+// before its successor starts, so only a record can lead that successor to a volume.
+func TestNoVolumeLeaksWhileEtcdFails(t *testing.T) {
+	t.Parallel()
+	const claims, workers = 150, 10
+	for name, tc := range map[string]struct {
+		writeErr, readErr error
+		cause             string
+	}{
+		"it is full":                         {errEtcdFull, nil, "as when etcd is full"},
+		"it is full, and the server is busy": {errEtcdFull, apierrors.NewTooManyRequests("busy", 1), "as when etcd is full"},
+		"it has lost its quorum":             {apierrors.NewTimeoutError("no response in time", 0), errEtcdLost, "(re)initializing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(cfg *setup) { cfg.CreateWorkers = workers }, func(t *testing.T, w *world) {
+				w.driver.answers(slices.Repeat([]answer{{after: time.Second}}, claims)...)
+				for i := range claims {
+					w.claim(fmt.Sprint("c", i))
+				}
+				w.pass(1500 * time.Millisecond) // The first PVs are saved, and the next calls are running.
+				w.api.failing(func(verb, _, _ string) error {
+					if verb == "get" || verb == "list" {
+						return tc.readErr
+					}
+					return tc.writeErr
+				})
+				w.pass(29 * time.Second)
+				if got := len(w.events.having(awayWarning, tc.cause)); got != workers {
+					t.Errorf("%d Warnings name the cause, want one for each worker", got)
+				}
+
+				w.die()
+				for i := range claims {
+					w.remove(w.live(fmt.Sprint("c", i)))
+				}
+				w.api.failing(nil)
+				w.start()
+				w.pass(time.Hour)
+				leaked := w.driver.volumeCount()
+				for i := range claims {
+					if w.pv(fmt.Sprint("pvc-uid-of-c", i)) != nil {
+						leaked--
+					}
+				}
+				if leaked != 0 {
+					t.Errorf("%d of the driver's volumes have no PersistentVolume", leaked)
+				}
+			})
+		})
+	}
+}
+
+// failLeasesAndBadPVs acts as a webhook. The PVs of claims with "bad" in their name get pvErr.
+func (w *world) failLeasesAndBadPVs(pvErr error) {
+	w.api.failing(func(verb, resource, name string) error {
+		switch {
+		case verb == "get", verb == "list":
+			return nil
+		case resource == "leases":
+			return errWebhook
+		case resource == "persistentvolumes" && strings.Contains(name, "bad"):
+			return pvErr
+		}
+		return nil
+	})
+}
+
+func TestFailingPVsHoldAHealthyClaimFor30SecondsAtMost(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.failLeasesAndBadPVs(errWebhook)
+		w.claim("bad")
+		w.pass(6 * time.Second) // Its PV fails after five seconds, and at each retry.
+		w.claim("c")
+		w.pass(28 * time.Second)
+		w.wantVolumes(1)
+		w.pass(time.Second)
+		w.wantVolumes(2)
+
+		// Each saved PV lets the next failure begin a new wait, but no claim waits twice. The claims
+		// arrive at all distances from that failure.
+		const rounds = 20
+		for i := range rounds {
+			w.pass(2 * time.Second)
+			w.claim(fmt.Sprint("bad", i))
+			w.pass(time.Duration(i) * 100 * time.Millisecond)
+			w.claim(fmt.Sprint("c", i))
+			w.pass(saveDoubt + probeInterval)
+			w.wantVolumes(2 + 2*(i+1))
+		}
+	})
+}
+
+func TestSavedPVEndsTheDoubtAboutEtcd(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.failLeasesAndBadPVs(errWebhook)
+		w.claim("bad")
+		w.pass(5500 * time.Millisecond)
+		w.failLeasesAndBadPVs(nil)
+		w.pass(5 * time.Second) // The retry saves the PV, which has ceased to be a sign of life by now.
+
+		w.claim("c")
+		w.pass(0)
+		w.wantVolumes(2)
+	})
+}
+
+func TestRejectedPVHoldsNoOtherClaim(t *testing.T) {
+	inWorld(t, nil, func(t *testing.T, w *world) {
+		w.failLeasesAndBadPVs(apierrors.NewBadRequest("the webhook denied the request"))
+		w.claim("bad")
+		w.pass(10 * time.Second)
+
+		w.claim("c")
+		w.pass(0)
+		w.wantVolumes(2)
+	})
 }
 
 func TestClaimIsServedWhenTheAPIServerReturns(t *testing.T) {

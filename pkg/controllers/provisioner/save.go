@@ -92,6 +92,7 @@ func (c *Controller) createPV(
 	pv := c.labeler.Labeled(s.ToSave(standing == provisioning.Orphaned))
 	_, err := c.client.CoreV1().PersistentVolumes().Create(ctx, c.withGrantedFinalizers(pv), metav1.CreateOptions{})
 	if err != nil {
+		c.apiProbe.noteSaveError(err)
 		return c.classifySaveError(ctx, p, s, standing, err)
 	}
 	c.apiProbe.noteSaved(s.Recorded)
