@@ -74,20 +74,26 @@ func hashed(key string) string {
 	return string(sum[:16])
 }
 
-// write sends the event, unless the spam filter drops it because its object has too many.
-func (s sender) write(ctx context.Context, pending *pendingEvent) error {
+// isSpam reports whether the event is to be dropped because its object has too many. It must be
+// called before write.
+func (s sender) isSpam(ctx context.Context, pending *pendingEvent) bool {
 	if pending.event.Reason == reasonSucceeded || isIrreplaceableReport(pending.event) {
-		// These events bypass the correlator and the spam filter, and stand for no earlier repeats.
+		return false // These events bypass the correlator and the spam filter.
+	}
+	if pending.correlated == nil {
+		pending.correlated = s.correlate(ctx, pending)
+	}
+	return pending.correlated.Skip
+}
+
+// write sends the event.
+func (s sender) write(ctx context.Context, pending *pendingEvent) error {
+	if pending.correlated == nil {
+		// An event that has bypassed the correlator stands for no earlier repeats.
 		_, err := s.send(ctx, &record.EventCorrelateResult{Event: pending.event}, 0)
 		return err
 	}
 
-	if pending.correlated == nil {
-		pending.correlated = s.correlate(ctx, pending)
-	}
-	if pending.correlated.Skip {
-		return nil
-	}
 	written, err := s.send(ctx, pending.correlated, pending.replaced)
 	if err == nil {
 		s.correlator.UpdateState(written)

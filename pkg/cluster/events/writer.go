@@ -32,8 +32,8 @@ const (
 
 // Writer writes events in the background, and keeps the events of each object in order. It replaces
 // client-go's broadcaster, in which one event that cannot be written blocks all others. Events are
-// queued while the API server is unavailable. An event is dropped after twelve failed attempts (see
-// shouldRetry), or if the queue is full. A Writer is safe for concurrent use.
+// queued while the API server is unavailable or fails (see pause). An event is dropped after twelve
+// failed attempts (see shouldRetry), or if the queue is full. A Writer is safe for concurrent use.
 //
 // As in client-go, repeats are counted, similar events are combined, and too many events on one
 // object are dropped as spam. Two more rules apply to the events of claims and PersistentVolumes,
@@ -47,6 +47,8 @@ type Writer struct {
 	backlog backlog
 	// queue gives each object of the backlog to one worker at a time, to keep its events in order.
 	queue workqueue.TypedInterface[objectKey]
+	// pause keeps objects out of queue while the API server answers with a 5xx.
+	pause pause
 	// responses counts the attempts that the API server responded to, and those that panicked.
 	responses atomic.Int64
 }
@@ -61,6 +63,7 @@ func NewWriter(ctx context.Context, client kubernetes.Interface) *Writer {
 		queue:   workqueue.NewTyped[objectKey](),
 	}
 	w.repeats = newRepeats(w.add)
+	w.pause.requeue = w.queue.Add
 	return w
 }
 
@@ -91,9 +94,11 @@ func (w *Writer) Run(ctx context.Context) error {
 }
 
 // Flush drops the repeats that the rate limit is holding back, and waits until all other events
-// have left the queue. If ctx ends first, the error wraps its cause.
+// have left the queue. If ctx ends first, the error wraps its cause. Flush is for a shutdown, which
+// has no time for a pause, so there are no pauses from then on.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.repeats.drop()
+	w.pause.disable()
 	emptied := w.backlog.whenEmptied()
 	if emptied == nil {
 		return nil
@@ -149,11 +154,9 @@ func (w *Writer) writeOldest(
 	defer queue.Done(key)
 	for {
 		oldest := w.backlog.oldest(key)
-		err := loop.Guard(ctx, "events", func() error { return w.sender.write(ctx, oldest) })
-		// An event that was skipped as spam sent no request, so it says nothing about the API server.
-		wasSkipped := oldest.correlated != nil && oldest.correlated.Skip
-		if !isOutage(err) && !wasSkipped {
-			w.responses.Add(1)
+		err := w.attempt(ctx, oldest)
+		if errors.Is(err, errHeld) {
+			return nil
 		}
 		if err != nil && (ctx.Err() != nil || w.shouldRetry(oldest, err)) {
 			queue.AddRateLimited(key)
@@ -175,6 +178,34 @@ func (w *Writer) writeOldest(
 			return err
 		}
 	}
+}
+
+// attempt sends the event, unless it is dropped or the pause holds it back. It returns nil if the
+// event is written or dropped.
+func (w *Writer) attempt(ctx context.Context, pending *pendingEvent) error {
+	isUnsent := false
+	err := loop.Guard(ctx, "events", func() error {
+		if w.sender.isSpam(ctx, pending) {
+			isUnsent = true
+			return nil
+		}
+		if err := w.pause.admit(pending); err != nil {
+			isUnsent = true
+			return err
+		}
+		return w.sender.write(ctx, pending)
+	})
+
+	switch {
+	case errors.Is(err, errTooLate):
+		w.loggerOf(pending.event).Error(err, "Event dropped because it is too old")
+		return nil
+	case isUnsent, isOutage(err):
+		return err // Without a response, there is no news of the API server.
+	}
+	w.responses.Add(1)
+	w.pause.observe(objectKeyOf(pending.event), err)
+	return err
 }
 
 // shouldRetry logs and counts a failed attempt, and reports whether to try again.

@@ -481,9 +481,9 @@ func holdsNoOtherUp(t *testing.T, refusal error) {
 		if got := len(w.got()); got != objects {
 			t.Errorf("%d of %d events of the other namespace are written", got, objects)
 		}
-		synctest.Sleep(time.Hour)
-		if tries != objects*maxTries || events.backlog.len() != 0 || strings.Count(log(), "Event dropped") != objects {
-			t.Errorf("%d tries, %d events wait; want %d and none, and each told once", tries, events.backlog.len(), objects*maxTries)
+		synctest.Sleep(maxHeldAge + pauseMax)
+		if tries > objects*maxTries || events.backlog.len() != 0 || strings.Count(log(), "Event dropped") != objects {
+			t.Errorf("%d tries, %d events wait; want at most %d and none, and each told once", tries, events.backlog.len(), objects*maxTries)
 		}
 		cancel()
 		if err := <-ended; err != nil {
