@@ -23,7 +23,7 @@ const (
 	// quickReplay is the timeout of a check's watches, until the end of one has proved nothing.
 	quickReplay = time.Second
 	// lateReplay is how long after its timeout a watch is named as the cause of a wait.
-	lateReplay = 2 * time.Second
+	lateReplay = time.Second
 	// standstill is how long a cache may lack a change without advancing before its watch is restarted.
 	standstill = 5 * time.Second
 )

@@ -54,7 +54,7 @@ var (
 	failedReads = only(sweep, "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = slices.Concat(featureFaults, secretCacheFaults, labelFilterFaults, wiringFaults)
+var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.
@@ -137,7 +137,7 @@ var featureFaults = []coreFault{
 	},
 	{
 		"CaughtUpWithoutAChange", only("pkg/cluster", "TestBookmarkEndsTheCatchingUpOnlyIfNoChangeIsMissing"),
-		"pkg/cluster/bookmark.go", "lastChange = version", skipped,
+		"pkg/cluster/bookmark.go", "lastChange = changed.GetResourceVersion()", skipped,
 	},
 	{
 		"StuckCacheStaysTrusted", only("pkg/cluster", "TestStuckCacheIsTrustedOnlyWhileNothingChanges"),
@@ -276,10 +276,6 @@ var featureFaults = []coreFault{
 
 	// Lists and watches.
 	{"StalePVList", firstLists, "pkg/cluster/catchup.go", "i.claims.startsFromWatchCache = true", "$ANCHOR; i.pvs.startsFromWatchCache = $ON"},
-	{
-		"LaggingServerTrusted", only(deleter, "TestCheckOfTheCachesEnds"), "pkg/cluster/recentcheck.go",
-		"time.Since(asked) < slowList", "$ANCHOR || $ON",
-	},
 	{
 		"DelayedRepeatAwaited", only(deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack"), deleter + "/lag.go",
 		"c.deletions.Delayed(pv.UID)", skipped,

@@ -101,8 +101,6 @@ var otherFaults = []fault{
 	unit("SlowAttemptGoesOn", deleter, "TestSlowAttemptStartsOverOnce", shortcut{deleter, "hasOutlastedCheck", "false"}),
 	// It waits forever for a dead watch.
 	unit("DeadWatchStays", deleter, "TestCheckOfTheCachesEnds", shortcut{"pkg/cluster", "restartWatch", ""}),
-	// It waits forever for an API server that can't tell.
-	unit("CheckNeverGivesUp", deleter, "TestCheckOfTheCachesEnds", shortcut{"pkg/cluster", "cannotTell", "false"}),
 	// A recreated PVC gets the old files while a lagging watch holds their deletion.
 	unit("DeletionNotExpected", deleter, "TestRecreatedClaimWaitsWhileTheWatchHoldsTheDeletion", shortcut{tracker, "Expect", ""}),
 	// It leaves no trace of its DeleteVolume calls.

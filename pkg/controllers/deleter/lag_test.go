@@ -1,19 +1,14 @@
 package deleter
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
@@ -213,198 +208,6 @@ func TestLateDeletionSeesWhatALaggingWatchHides(t *testing.T) {
 				})
 			})
 		}
-	}
-}
-
-var (
-	forbidden   = apierrors.NewForbidden(pvResource.GroupResource(), "", errors.New("no rule"))
-	unavailable = apierrors.NewInternalError(errors.New("etcd is away"))
-	expired     = apierrors.NewResourceExpired("too old resource version")
-)
-
-type interceptor = func(*linkRequest) (*http.Response, error)
-
-//nolint:nilnil // The link serves a request that gets neither.
-func refuseIf(matches func(*linkRequest) bool, err error) interceptor {
-	return func(r *linkRequest) (*http.Response, error) {
-		if matches(r) {
-			return r.Refuse(err), nil
-		}
-		return nil, nil
-	}
-}
-
-// until applies the interceptor for that long from now.
-//
-//nolint:nilnil // The link serves a request that gets neither.
-func until(d time.Duration, intercept interceptor) interceptor {
-	end := time.Now().Add(d)
-	return func(r *linkRequest) (*http.Response, error) {
-		if time.Now().Before(end) {
-			return intercept(r)
-		}
-		return nil, nil
-	}
-}
-
-func respond(body string) *http.Response {
-	header := http.Header{"Content-Type": {"application/json"}}
-	return &http.Response{StatusCode: http.StatusOK, Header: header, Body: io.NopCloser(strings.NewReader(body))}
-}
-
-// Each trouble begins a second before the delay ends. The times count from that end.
-//
-//nolint:nilnil // The link serves a request that gets neither.
-func TestCheckOfTheCachesEnds(t *testing.T) {
-	t.Parallel()
-	const s = time.Second
-	changeClaims := func(w *world) { w.add(fixture.Claim(fmt.Sprint("c", time.Now().Unix())).Obj()) }
-	for name, tc := range map[string]struct {
-		trouble          func(w *world)
-		earliest, latest time.Duration
-		// cause is part of the event. Without it, there must be no event about a wait.
-		cause string
-		// restarts counts the additional watches of the PVC cache.
-		restarts int
-	}{
-		"nothing is wrong": {trouble: func(*world) {}, earliest: s, latest: s},
-		"the history is compacted": {
-			trouble: func(w *world) {
-				compacted := w.link.api.Version()
-				w.link.interceptWith(refuseIf(func(r *linkRequest) bool {
-					version, _ := strconv.Atoi(r.query.Get("resourceVersion"))
-					return r.Verb == "watch" && !r.IsStreamingList() && r.Resource.Resource == claims && version < compacted
-				}, expired))
-			},
-			earliest: s / 2, latest: 4 * s, restarts: 2,
-		},
-		"no new list comes": {
-			trouble: func(w *world) {
-				w.link.interceptWith(refuseIf(func(r *linkRequest) bool {
-					return r.isProbe() && r.Resource.Resource == claims
-				}, expired))
-			},
-			earliest: 30 * s, latest: 32 * s, cause: "listing persistentvolumeclaims again", restarts: 1,
-		},
-		"a watch is dead": {
-			trouble:  func(w *world) { w.link.killWatch(claims); changeClaims(w) },
-			earliest: 5 * s, latest: 9 * s, cause: "watch of persistentvolumeclaims is behind", restarts: 1,
-		},
-		"a cache is always behind": {
-			trouble: func(w *world) {
-				w.link.delay(claims, 8*s)
-				for i := range 60 {
-					time.AfterFunc(time.Duration(i)*s, func() {
-						w.check(w.client.Tracker().Add(fixture.Claim(fmt.Sprint("c", i)).Obj()))
-					})
-				}
-			},
-			earliest: 7 * s, latest: 15 * s, cause: "watch of persistentvolumeclaims is behind", restarts: 1,
-		},
-		"a watch is slower than a restart": {
-			trouble:  func(w *world) { w.link.delay(claims, 40*s); changeClaims(w) },
-			earliest: 40 * s, latest: 50 * s, cause: "watch of persistentvolumeclaims is behind", restarts: 1,
-		},
-		"a proxy ignores the timeout": {
-			trouble: func(w *world) {
-				w.link.interceptWith(func(r *linkRequest) (*http.Response, error) {
-					r.query.Del("timeoutSeconds")
-					return nil, nil
-				})
-			},
-			earliest: 10 * s, latest: 11 * s, cause: "has not responded",
-		},
-		"the watch is forbidden": {
-			trouble: func(w *world) { w.link.interceptWith(refuseIf((*linkRequest).isProbe, forbidden)) },
-		},
-		"the list is forbidden": {
-			trouble: func(w *world) { w.link.interceptWith(refuseIf((*linkRequest).isVersionQuery, forbidden)) },
-		},
-		"the versions are opaque": {
-			trouble: func(w *world) {
-				w.link.interceptWith(func(r *linkRequest) (*http.Response, error) {
-					if r.isVersionQuery() {
-						return respond(`{"metadata": {"resourceVersion": "opaque"}}`), nil
-					}
-					return nil, nil
-				})
-			},
-		},
-		"the watch fails for a while": {
-			trouble:  func(w *world) { w.link.interceptWith(until(41*s, refuseIf((*linkRequest).isProbe, unavailable))) },
-			earliest: 40 * s, latest: 44 * s, cause: "etcd is away",
-		},
-		"the watch ends at once for a while": {
-			trouble: func(w *world) {
-				w.link.interceptWith(until(41*s, func(r *linkRequest) (*http.Response, error) {
-					if r.isProbe() {
-						return respond(""), nil
-					}
-					return nil, nil
-				}))
-			},
-			earliest: 40 * s, latest: 44 * s, cause: "has ended before its timeout",
-		},
-		"the watch gets no response for a while": {
-			trouble: func(w *world) {
-				w.link.interceptWith(until(41*s, func(r *linkRequest) (*http.Response, error) {
-					if r.isProbe() {
-						sleep(r.ctx, 2*s)
-						return nil, io.EOF
-					}
-					return nil, nil
-				}))
-			},
-			earliest: 40 * s, latest: 46 * s, cause: "has failed",
-		},
-		"the API server's cache lags": {
-			trouble:  func(w *world) { w.link.interceptWith(until(21*s, laggingServer(3*s))) },
-			earliest: 20 * s, latest: 26 * s, cause: "its own cache",
-		},
-		"the API server's cache never arrives": {
-			trouble:  func(w *world) { w.link.interceptWith(laggingServer(3 * s)) },
-			earliest: 63 * s, latest: 66 * s, cause: "its own cache",
-		},
-		"an old API server is quiet": {
-			trouble:  func(w *world) { w.link.interceptWith(laggingServer(0)) },
-			earliest: s, latest: s,
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inLinkedWorld(t, func(w *world) {
-				delayEnds := w.startDelayed("pv")
-				w.pass(58 * s)
-				w.add(fixture.Secret("default", "unrelated", nil)) // No cache has the latest version.
-				w.pass(s)
-				watchesBefore, _ := w.link.counts(claims)
-				tc.trouble(w)
-				w.pass(100 * s)
-
-				w.wantCallWithin(delayEnds, tc.earliest, tc.latest)
-				if waits := w.eventsWith("Normal VolumeDelete", "caches are recent", tc.cause); (len(waits) > 0) != (tc.cause != "") {
-					w.Errorf("the events are %q, want a wait with the cause %q", w.events, tc.cause)
-				}
-				if watches, _ := w.link.counts(claims); watches-watchesBefore != tc.restarts {
-					w.Errorf("%d more watches of PVCs, want %d", watches-watchesBefore, tc.restarts)
-				}
-			})
-		})
-	}
-}
-
-// laggingServer answers a consistent list from etcd after that wait, and refuses one from its own cache.
-//
-//nolint:nilnil // The link serves a request that gets neither.
-func laggingServer(wait time.Duration) interceptor {
-	return func(r *linkRequest) (*http.Response, error) {
-		switch {
-		case !r.isVersionQuery():
-		case r.query.Has("resourceVersion"):
-			return r.Refuse(apierrors.NewTimeoutError("Too large resource version", 0)), nil
-		default:
-			sleep(r.ctx, wait)
-		}
-		return nil, nil
 	}
 }
 

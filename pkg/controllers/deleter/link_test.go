@@ -44,12 +44,29 @@ type linkRequest struct {
 	*fakeapi.Request
 	ctx   context.Context //nolint:containedctx // It is that of the HTTP request.
 	query url.Values
+	// serve returns the API server's response to the request, with the query as it is by then.
+	serve func() *http.Response
 }
 
+// isProbe reports whether r is a short watch of a check.
 func (r *linkRequest) isProbe() bool {
-	return r.Verb == "watch" && r.query.Get("timeoutSeconds") == "1"
+	return r.Verb == "watch" && r.timeout() <= 3*time.Second
 }
+
+func (r *linkRequest) timeout() time.Duration {
+	timeout, err := time.ParseDuration(r.query.Get("timeoutSeconds") + "s")
+	if err != nil {
+		return forever
+	}
+	return timeout
+}
+
 func (r *linkRequest) isVersionQuery() bool { return r.Verb == "list" && r.query.Has("fieldSelector") }
+
+// asksServedVersion reports whether r asks for the version of the API server's watch cache.
+func (r *linkRequest) asksServedVersion() bool {
+	return r.isVersionQuery() && r.query.Get("resourceVersion") == "0"
+}
 
 // inLinkedWorld is inWorld with watches as the API server has them, so that checks of the caches work.
 func inLinkedWorld(t *testing.T, test func(w *world)) {
@@ -94,12 +111,13 @@ func (l *link) RoundTrip(raw *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	r := &linkRequest{Request: parsed, ctx: raw.Context(), query: raw.URL.Query()}
+	r.serve = func() *http.Response { return l.serve(r, raw) }
 	resource := r.Resource.Resource
-	isOwnWatch := r.Verb == "watch" && !r.isProbe()
+	isOwn := isOwnWatch(r)
 
 	l.mu.Lock()
 	intercept := l.intercept
-	if isOwnWatch {
+	if isOwn {
 		l.watches[resource]++
 	} else if r.isVersionQuery() && resource == pvs {
 		l.checks++
@@ -112,8 +130,8 @@ func (l *link) RoundTrip(raw *http.Request) (*http.Response, error) {
 			return response, err
 		}
 	}
-	response := l.serve(r, raw)
-	if isOwnWatch {
+	response := r.serve()
+	if isOwn {
 		response.Body = delayedStream(r.ctx, response.Body, func() (lag time.Duration) {
 			l.locked(func() {
 				if lag = l.lags[resource]; number <= l.deadWatches[resource] {
@@ -128,6 +146,14 @@ func (l *link) RoundTrip(raw *http.Request) (*http.Response, error) {
 
 // serve answers raw with the query of r.
 func (l *link) serve(r *linkRequest, raw *http.Request) *http.Response {
+	// The API server sends a bookmark two seconds before a watch times out, and fakeapi at the timeout.
+	if r.isProbe() && r.query.Has("allowWatchBookmarks") {
+		if r.timeout() < 3*time.Second {
+			r.query.Del("allowWatchBookmarks")
+		}
+		r.query.Set("timeoutSeconds", "1")
+	}
+
 	raw = raw.Clone(r.ctx)
 	raw.URL.RawQuery = r.query.Encode()
 	parsed, _ := fakeapi.Parse(raw) // It has been parsed before.
@@ -146,10 +172,10 @@ func delayedStream(ctx context.Context, source io.ReadCloser, lag func() time.Du
 		for {
 			data := make([]byte, 4096)
 			n, err := source.Read(data)
+			parts <- part{data[:n], time.Now().Add(lag())} // The end of the stream is late too.
 			if err != nil {
 				return
 			}
-			parts <- part{data[:n], time.Now().Add(lag())}
 		}
 	}()
 

@@ -51,6 +51,10 @@ type world struct {
 	link *link
 	// takeover, if set before fill, means that the caches never catch up.
 	takeover bool
+	// nodeCaches, if set before fill, makes the caches behave as they do on every node.
+	nodeCaches bool
+	// plainLists, if set before fill, turns streaming lists off.
+	plainLists bool
 	// answer is what the driver does for a volume. Default: succeed.
 	answer func(handle string) error
 	// configure, if set before start, changes the configuration.
@@ -168,6 +172,7 @@ func (w *world) fill() {
 	var err error
 	w.informers, err = cluster.NewInformers(cluster.InformersConfig{
 		Client: client, Driver: driverName, OptionalAttachments: true, NoStandby: !w.takeover,
+		FromWatchCache: w.nodeCaches, NoStreamingLists: w.plainLists,
 	})
 	w.check(err)
 	go w.informers.Run(w.Context())
