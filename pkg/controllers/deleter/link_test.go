@@ -63,11 +63,6 @@ func (r *linkRequest) timeout() time.Duration {
 
 func (r *linkRequest) isVersionQuery() bool { return r.Verb == "list" && r.query.Has("fieldSelector") }
 
-// asksServedVersion reports whether r asks for the version of the API server's watch cache.
-func (r *linkRequest) asksServedVersion() bool {
-	return r.isVersionQuery() && r.query.Get("resourceVersion") == "0"
-}
-
 // inLinkedWorld is inWorld with watches as the API server has them, so that checks of the caches work.
 func inLinkedWorld(t *testing.T, test func(w *world)) {
 	t.Helper()

@@ -362,13 +362,14 @@ func TestNodeBacksOffWhileItsChecksFail(t *testing.T) {
 	inLinkedWorld(t, func(w *world) {
 		w.nodeCaches = true
 		w.startAlmostDue(time.Second)
-		w.link.interceptWith(refuseIf((*linkRequest).isVersionQuery, unavailable))
+		var requests atomic.Int64
+		w.link.interceptWith(refuseIf(func(*linkRequest) bool { return requests.Add(1) > 0 }, unavailable))
 
 		w.pass(time.Minute)
-		_, before := w.link.counts(pvs)
+		requests.Store(0)
 		w.pass(2 * time.Minute)
-		if _, after := w.link.counts(pvs); after-before > 5 {
-			w.Errorf("%d checks in two minutes, want one every 24 to 30 seconds", after-before)
+		if got := requests.Load(); got > 5*3 {
+			w.Errorf("%d requests in two minutes, want one for each of three caches every 24 to 30 seconds", got)
 		}
 		w.link.interceptWith(nil)
 		w.pass(40 * time.Second)

@@ -135,7 +135,11 @@ func neverBegins(r *linkRequest) (*http.Response, error) {
 
 // watchCacheAt is an API server whose watch cache stays at a version, although etcd goes on.
 func watchCacheAt(version int) interceptor {
-	return only((*linkRequest).asksServedVersion, func(*linkRequest) (*http.Response, error) {
+	asksWatchCache := func(r *linkRequest) bool { return r.isVersionQuery() && r.query.Has("resourceVersion") }
+	return only(asksWatchCache, func(r *linkRequest) (*http.Response, error) {
+		if wanted, _ := strconv.Atoi(r.query.Get("resourceVersion")); wanted > version {
+			return r.Refuse(apierrors.NewTimeoutError("Too large resource version", 0)), nil
+		}
 		return respond(`{"metadata": {"resourceVersion": "` + strconv.Itoa(version) + `"}}`), nil
 	})
 }
