@@ -54,7 +54,7 @@ var (
 	failedReads = only(sweep, "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults)
+var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults, troubledServerFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.

@@ -264,14 +264,14 @@ func TestShutdownDoesNotWaitForThePause(t *testing.T) {
 	})
 }
 
-func TestFailingNamespaceDoesNotKeepTheBacklogFull(t *testing.T) {
+func TestFailingNamespaceLeavesTheBacklog(t *testing.T) {
 	t.Parallel()
 	withTroubledServer(t, func(s *troubledServer) {
 		s.failByPrefix("default/")
-		s.recordOnPVs(maxEvents)
+		s.recordOnPVs(400)
 		synctest.Sleep(maxHeldAge + pauseMax)
-
-		s.recordOnClaim("other", "c")
-		s.wantStoredAfter(0, 1)
+		if got := s.writer.backlog.len(); got != 0 {
+			s.Errorf("%d events still take room from other namespaces", got)
+		}
 	})
 }
