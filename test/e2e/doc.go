@@ -43,7 +43,7 @@
 //	Provisioning                volume, names, metadata, attributes, deadlines
 //	Clones and restores         cloneprotect, concurrency, placement, unusable
 //	Crashes and failed calls    stories, outage, habits (of real drivers), reports (of leaks), outdated (records)
-//	Deletion and its delay      guards, delay, clock, rebind
+//	Deletion and its delay      guards, delay, clock, rebind, latedeletion (beside a troubled API server)
 //	Shared or reused storage    directories, twins, older, leftover, reusedstorage
 //	Capacity, node deployment   capacity, labelfilter, nodecaches, nodecleanup
 //	Start, stop and flags       start, stop, flags, optional, embed
