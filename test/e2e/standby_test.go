@@ -105,7 +105,7 @@ func TestNewLeaderDoesNotTrustTheCachesOfItsStandbyTime(t *testing.T) {
 	s := withDriver(t, memdriver.Config{Capabilities: []memdriver.Capability{memdriver.CreateDelete, memdriver.Publish}})
 	pv := s.awaitPV(s.createReleased("data", s.defaultClass(), "").Name, "is released", isReleased)
 	var stalled, watched atomic.Bool
-	s.Kubeconfig = apiproxy.Start(t, s.Kubeconfig, apiproxy.Hooks{Response: func(response *http.Response) error {
+	s.Kubeconfig = apiproxy.Start(t, s.Kubeconfig, apiproxy.Hooks{Request: waiveCheck, Response: func(response *http.Response) error {
 		if r := response.Request; strings.HasSuffix(r.URL.Path, "/volumeattachments") && r.URL.Query().Has("watch") {
 			response.Body = stalledBody{ReadCloser: response.Body, request: r, stalled: &stalled}
 			watched.Store(true)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -34,6 +35,16 @@ func isAboutVolumes(r *http.Request) bool {
 	return resource == "persistentvolumes" || resource == "volumeattachments"
 }
 
+// waiveCheck refuses the watch with which a sidecar checks its caches before a late deletion. The sidecar
+// then goes on without that check, as with a Role that lacks the verb, so only live reads protect a volume.
+func waiveCheck(w http.ResponseWriter, r *http.Request) (answered bool) {
+	if shortTimeoutOf(r) != time.Second {
+		return false
+	}
+	apiproxy.Fail(w, http.StatusForbidden, metav1.StatusReasonForbidden)
+	return true
+}
+
 func (s *stuckWatches) letsThrough(r *http.Request) bool {
 	return s.bookmarks && r.URL.Query().Get("timeoutSeconds") == "3"
 }
@@ -41,6 +52,8 @@ func (s *stuckWatches) letsThrough(r *http.Request) bool {
 func (s *stuckWatches) serve(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 	switch {
 	case !isAboutVolumes(r):
+	case waiveCheck(w, r):
+		return
 	case s.letsThrough(r):
 		s.shortWatches.Add(1)
 		defer s.shortWatches.Add(-1)
@@ -60,8 +73,8 @@ func (s *stuckWatches) stall(response *http.Response) error {
 	return nil
 }
 
-// The caches lack a twin and an attachment, and never catch up. The leader must keep those two
-// volumes, and delete a third without waiting for its caches.
+// The caches lack a twin and an attachment, and never catch up. Even without a check of its caches,
+// the leader must keep those two volumes, and delete a third.
 func TestNewLeaderBehindAStuckWatch(t *testing.T) {
 	t.Parallel()
 	for name, bookmarks := range map[string]bool{"new watches work": true, "new watches are stuck too": false} {
