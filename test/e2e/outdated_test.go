@@ -3,9 +3,13 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"path"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -13,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/replay"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -48,6 +53,13 @@ func (s *environment) rollBack() {
 // keepWithoutPV retains the volume, stops the sidecar, and removes the claim and the PersistentVolume.
 func (s *environment) keepWithoutPV(data userData) {
 	s.t.Helper()
+	s.retainAndKill(data)
+	s.release(data.pv)
+	s.removeRetainedPV(data)
+}
+
+func (s *environment) retainAndKill(data userData) {
+	s.t.Helper()
 	s.changePV(data.pv.Name, func(pv *corev1.PersistentVolume) {
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	})
@@ -55,7 +67,10 @@ func (s *environment) keepWithoutPV(data userData) {
 		return !slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 	})
 	s.sidecar.Kill()
-	s.release(data.pv)
+}
+
+func (s *environment) removeRetainedPV(data userData) {
+	s.t.Helper()
 	if err := s.Client.CoreV1().PersistentVolumes().Delete(s.t.Context(), data.pv.Name, metav1.DeleteOptions{}); err != nil {
 		s.t.Fatal(err)
 	}
@@ -114,6 +129,151 @@ func TestOutdatedRecordKeepsARetainedVolume(t *testing.T) {
 	}
 }
 
+// The PVC stops needing the volume, so its PV is released at once. An administrator rescues that volume.
+func TestRestoredLeaseKeepsAVolumeThatWasNeverBound(t *testing.T) {
+	t.Parallel()
+	for name, backUpAndOrphan := range map[string]func(*environment) (restore func()){
+		"the PVC has another volume": func(s *environment) func() {
+			restore := s.backUpLeases()
+			claims := s.Client.CoreV1().PersistentVolumeClaims(s.Namespace)
+			bind := func(claim *corev1.PersistentVolumeClaim) { claim.Spec.VolumeName = s.Namespace + "-other" }
+			if err := cluster.Modify(s.t.Context(), "data", claims.Get, claims.Update, bind); err != nil {
+				s.t.Fatal(err)
+			}
+			return restore
+		},
+		"the record is orphaned": func(s *environment) func() {
+			s.removeClaims("data")
+			await.Until(s.t, "the record is orphaned", func() bool { return s.leasesContain("orphanedSince") })
+			return s.backUpLeases()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withFiles(t, memdriver.Habits{})
+			s.startInPod(briefCalls, "--delete-delay=1h")
+			answer := s.beginUnanswered(fixture.Claim("data"))
+			restore := backUpAndOrphan(s)
+			answer()
+
+			var names []string
+			await.Eventually(t, "the PersistentVolume is saved", func(ctx context.Context) (_ bool, err error) {
+				names, err = s.PVs(ctx)
+				return len(names) > 0, err
+			})
+			data := userData{pv: s.awaitPV(names[0], "is released", isReleased), files: 1}
+			if err := s.Driver.WriteFile(data.pv.Spec.CSI.VolumeHandle, "file-0", data.pv.Name); err != nil {
+				t.Fatal(err)
+			}
+			s.retainAndKill(data)
+			s.removeRetainedPV(data)
+			restore()
+
+			s.startInPod(briefCalls)
+			s.awaitOnlyPVs()
+			s.wantIntact(data)
+		})
+	}
+}
+
+func (s *environment) leasesContain(text string) bool {
+	s.t.Helper()
+	leases := must[*coordinationv1.LeaseList](s.t)(s.Client.CoordinationV1().Leases(s.Namespace).List(s.t.Context(), metav1.ListOptions{}))
+	return slices.ContainsFunc(leases.Items, func(lease coordinationv1.Lease) bool {
+		return strings.Contains(fmt.Sprint(lease.Annotations), text)
+	})
+}
+
+// historyTrouble answers or delays the requests of the question about an outdated record.
+type historyTrouble struct {
+	// firstListTakes delays the first list of each PersistentVolume.
+	firstListTakes time.Duration
+	// watch gets only the first watch of each PersistentVolume.
+	watch           func(http.ResponseWriter) (answered bool)
+	isSearchRefused bool
+}
+
+func (h historyTrouble) intercept() func(http.ResponseWriter, *http.Request) bool {
+	var seen sync.Map
+	return func(w http.ResponseWriter, r *http.Request) bool {
+		query := r.URL.Query()
+		if query.Get("resourceVersionMatch") == string(metav1.ResourceVersionMatchExact) {
+			return h.isSearchRefused && failWith(http.StatusForbidden)(w)
+		}
+		if path.Base(r.URL.Path) != "persistentvolumes" || !strings.HasPrefix(query.Get("fieldSelector"), "metadata.name=pvc-") {
+			return false
+		}
+
+		if _, isRepeat := seen.LoadOrStore(query.Get("fieldSelector")+query.Get("watch"), true); isRepeat {
+			return false
+		}
+		if query.Has("watch") {
+			return h.watch(w)
+		}
+		time.Sleep(h.firstListTakes)
+		return false
+	}
+}
+
+func failWith(code int) func(http.ResponseWriter) bool {
+	return func(w http.ResponseWriter) bool {
+		http.Error(w, http.StatusText(code), code)
+		return true
+	}
+}
+
+// Two records have no PV and no PVC. One volume has never had a PV, and the other was served and retained.
+func TestOutdatedRecordBesideATroubledAPIServer(t *testing.T) {
+	t.Parallel()
+	cluster.Long(t, "it waits for the timeouts of watches")
+	beginsLate := func(http.ResponseWriter) bool { time.Sleep(12 * time.Second); return false }
+	neverBegins := func(w http.ResponseWriter) bool {
+		time.Sleep(replay.BookmarkTimeout)
+		w.Header().Set("Content-Type", "application/json")
+		return true
+	}
+	lags := func(w http.ResponseWriter) bool {
+		w.Header().Set("Content-Type", "application/json")
+		_ = http.NewResponseController(w).Flush()
+		time.Sleep(replay.BookmarkTimeout)
+		return true
+	}
+	for name, tc := range map[string]struct {
+		trouble     historyTrouble
+		wantVolumes int
+	}{
+		"watches begin late":           {historyTrouble{watch: beginsLate}, 1},
+		"a watch fails":                {historyTrouble{watch: failWith(http.StatusInternalServerError), isSearchRefused: true}, 1},
+		"a watch is forbidden":         {historyTrouble{watch: failWith(http.StatusForbidden)}, 1},
+		"a watch lags":                 {historyTrouble{watch: lags}, 1},
+		"a watch never begins":         {historyTrouble{watch: neverBegins}, 1},
+		"only a slow list shows a lag": {historyTrouble{watch: lags, firstListTakes: replay.SlowList, isSearchRefused: true}, 1},
+		"nobody can tell":              {historyTrouble{watch: failWith(http.StatusForbidden), isSearchRefused: true}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := withFiles(t, memdriver.Habits{})
+			s.startInPod(briefCalls)
+			answer := s.beginUnanswered(fixture.Claim("data"), fixture.Claim("orphan"))
+			s.sidecar.Kill()
+			s.removeClaims("orphan")
+			answer()
+			s.rollBack()
+			data := s.fill("data", 1)
+			s.keepWithoutPV(data)
+
+			o := s.inOnePod(briefCalls)
+			o.Kubeconfig = interceptAPI(t, o.Kubeconfig, tc.trouble.intercept())
+			s.startWith(o)
+			await.Until(t, "the operations have ended", func() bool { return s.countRecords() == 0 })
+			s.passBy()
+
+			s.wantIntact(data)
+			await.Until(t, fmt.Sprint("the driver has ", tc.wantVolumes, " volumes"), func() bool { return len(s.Driver.Volumes()) == tc.wantVolumes })
+		})
+	}
+}
+
 // The sidecar crashes during several calls, their claims are deleted, and the API server loses its history.
 // One of the volumes was served and retained in the meantime.
 func TestRestartOfTheAPIServerDuringACrash(t *testing.T) {
@@ -164,31 +324,79 @@ func TestRestartOfTheAPIServerDuringACrash(t *testing.T) {
 	})
 }
 
+// startBinary is startInPod for an earlier release, or for this build if binary is empty.
+func (s *environment) startBinary(binary string) {
+	s.t.Helper()
+	o := s.inOnePod(briefCalls)
+	o.Binary = binary
+	s.sidecar = sidecar.Start(s.t, o)
+}
+
+// awaitLostHistory waits until the only operation without a PV has ended with a report, and returns the
+// PersistentVolume that retains its volume.
+func (s *environment) awaitLostHistory(others ...string) *corev1.PersistentVolume {
+	s.t.Helper()
+	await.Until(s.t, "the operations have ended", func() bool { return s.countRecords() == 0 })
+	await.Until(s.t, "the volume is reported", func() bool { return len(reportsOf(s.sidecar, "history no longer shows")) == 1 })
+
+	names := slices.DeleteFunc(must[[]string](s.t)(s.PVs(s.t.Context())), func(name string) bool { return slices.Contains(others, name) })
+	if len(names) != 1 {
+		s.t.Fatalf("the new PersistentVolumes are %v, want one", names)
+	}
+	return s.awaitPV(names[0], "is released and retained", func(pv *corev1.PersistentVolume) bool {
+		return isReleased(pv) && pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+	})
+}
+
 // Each build finishes the operations of the other one, for a waiting claim and for a deleted one.
 func TestUpgradeAndDowngradeOpenRecords(t *testing.T) {
 	t.Parallel()
-	earlier := earlierRelease(t, lastRelease)
-	for name, binaries := range map[string][2]string{"upgrade": {earlier, ""}, "downgrade": {"", earlier}} {
+	last := earlierRelease(t, lastRelease)
+	change := func(t *testing.T, from, to string) (*environment, userData) {
+		t.Helper()
+		s := withFiles(t, memdriver.Habits{})
+		s.startBinary(from)
+		answer := s.beginUnanswered(fixture.Claim("data"), fixture.Claim("deleted"))
+		s.sidecar.Kill()
+		s.removeClaims("deleted")
+		answer()
+
+		s.startBinary(to)
+		return s, s.fill("data", 1)
+	}
+
+	for name, binaries := range map[string][2]string{"upgrade": {last, ""}, "downgrade": {"", last}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := withFiles(t, memdriver.Habits{})
-			start := func(binary string) {
-				o := s.inOnePod(briefCalls)
-				o.Binary = binary
-				s.sidecar = sidecar.Start(t, o)
-			}
-			start(binaries[0])
-			answer := s.beginUnanswered(fixture.Claim("data"), fixture.Claim("deleted"))
-			s.sidecar.Kill()
-			s.removeClaims("deleted")
-			answer()
-			leases := must[*coordinationv1.LeaseList](t)(s.Client.CoordinationV1().Leases(s.Namespace).List(t.Context(), metav1.ListOptions{}))
-			hasVersions := strings.Contains(fmt.Sprint(leases.Items[0].Annotations), `"versions":{"pvs"`)
-			expect(t, hasVersions == (name == "downgrade"), "versions only in the records of this build", leases.Items[0].Annotations)
-
-			start(binaries[1])
-			s.awaitOnlyPVs(s.fill("data", 1))
+			s, data := change(t, binaries[0], binaries[1])
+			s.awaitOnlyPVs(data)
 			expect(t, len(s.Driver.Volumes()) == 1, "one volume", s.Driver.Volumes())
 		})
 	}
+	t.Run("upgrade from records without versions", func(t *testing.T) {
+		t.Parallel()
+		s, data := change(t, earlierRelease(t, beforeVersions), "")
+		retained := s.awaitLostHistory(data.pv.Name)
+		s.awaitOnlyPVs(data, userData{pv: retained})
+		expect(t, len(s.Driver.Volumes()) == 2, "both volumes", s.Driver.Volumes())
+	})
+}
+
+func TestUpgradeKeepsARetainedVolumeIfOldLeasesAreRestored(t *testing.T) {
+	t.Parallel()
+	earlier := earlierRelease(t, beforeVersions)
+	s := withFiles(t, memdriver.Habits{})
+	s.startBinary(earlier)
+	answer := s.beginUnanswered(fixture.Claim("data"))
+	restore := s.backUpLeases()
+	answer()
+	data := s.fill("data", 1)
+	s.keepWithoutPV(data)
+	restore()
+
+	s.startInPod(briefCalls)
+	await.Until(t, "the operation has ended", func() bool { return s.countRecords() == 0 })
+	s.passBy()
+	s.wantIntact(data)
+	s.awaitLostHistory()
 }

@@ -28,6 +28,8 @@ const (
 	beforeRebind = "03a1775"
 	// beforeDays takes a delay such as 7d for invalid. It does not tell an opt-out that it has copied from a user's own.
 	beforeDays = "e74288f"
+	// beforeVersions records no resource versions, so nobody can tell whether its records are outdated.
+	beforeVersions = "0d68a3a2"
 )
 
 // buildingRelease keeps parallel tests from building the same release.
