@@ -89,15 +89,6 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "after a crash, the history of a PV can't be read, so an orphan is reported instead of deleted",
-		manual: "docs/crash-safety.md#limits",
-		rules:  []rule{orphanKept},
-		matches: func(w *world, _ testCase, v *pv) bool {
-			lacksHistory := func(p *process) bool { return p.number > 0 && p.stalls[string(pvs)] != nil }
-			return v != nil && isRetained(v) && strings.Contains(w.reports, "history") && slices.ContainsFunc(w.processes, lacksHistory)
-		},
-	},
-	{
 		name:   "a record is written after the next process has searched",
 		manual: "docs/crash-safety.md#limits",
 		rules:  []rule{recordLeft},
