@@ -1,9 +1,3 @@
-// Command planted tests the tests. It plants faults in the sidecar one at a time, and names for each the first test that
-// fails. It exits with 1 if all tests miss a fault, and if a fault cannot be planted. Its arguments choose faults by
-// name. Run it in the root of the repository, as `make test-planted` does.
-//
-// The faults exist only in an overlay of the sources, so the product has no switch for them. One build has them all, and
-// an environment variable turns one on.
 package main
 
 import (
