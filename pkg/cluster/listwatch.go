@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/pager"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
@@ -203,7 +204,14 @@ func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (wat
 func (c *Cache) tryWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	// The first watch after a list needs no check, because its version comes from that list.
 	if !c.justListed.Swap(false) {
-		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
+		err := c.checkNotAhead(ctx, options.ResourceVersion)
+		if options.SendInitialEvents != nil && c.fromWatchCache && apierr.ServerFailed(err) {
+			// The reflector would try a plain list at once, and so every node would send that request
+			// twice. After a 429 it backs off instead, but doesn't report the error.
+			c.watchFailed(ctx, nil, err)
+			return nil, apierrors.NewTooManyRequests(err.Error(), 0)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -50,6 +50,14 @@ var recentFaults = []coreFault{
 	// What the wait costs, and what it reports.
 	{"NodeKeepsAsking", nodeBacksOff, recent, "failures++", skipped},
 	{"NodeStaysBackedOff", nodeBacksOff, recent, "failures = 0", skipped},
+	{
+		"NodeListsTwice", only(deleter, "TestNodeAsksAFailingServerOnceForEachList"),
+		"pkg/cluster/listwatch.go", "apierr.ServerFailed(err)", unmet,
+	},
+	{
+		"OutageReportedTwice", only(deleter, "TestFailedReadAlreadyNamesTheCauseOfTheWait"),
+		deleter + "/retry.go", "apierr.ServerFailed(err)", unmet,
+	},
 	{"EachCauseReported", fewCauses, lagFile, "age >= nextCauseAfter", "($ANCHOR || $ON)"},
 	{"SilenceTakenForACause", fewCauses, lagFile, "errors.Is(cause, cluster.ErrUnchecked)", "($ANCHOR && !$ON)"},
 	{

@@ -345,6 +345,23 @@ func TestWaitForACheckReportsFewCauses(t *testing.T) {
 	})
 }
 
+// The outage begins just after a check, so the attempt fails first, and its retry waits for the next check.
+func TestFailedReadAlreadyNamesTheCauseOfTheWait(t *testing.T) {
+	inLinkedWorld(t, func(w *world) {
+		w.refuse("get", pvs, unavailable)
+		w.startAlmostDue(time.Second)
+		w.link.interceptWith(between(3*time.Second, forever, refuseIf(isAny, unavailable)))
+
+		w.pass(4 * time.Minute)
+		if len(w.eventsWith("VolumeFailedDelete", "etcd is away")) == 0 {
+			w.Errorf("no event names the cause: %q", w.events)
+		}
+		w.wantCause("")
+		w.pass(2 * time.Minute)
+		w.wantCause("etcd is away")
+	})
+}
+
 func TestWaitForACheckIsRepeatedBeforeItsEventExpires(t *testing.T) {
 	inLinkedWorld(t, func(w *world) {
 		w.startAlmostDue(time.Second)
@@ -380,5 +397,34 @@ func TestNodeBacksOffWhileItsChecksFail(t *testing.T) {
 		w.add(releasedAgo(released("late"), time.Hour))
 		w.pass(5 * time.Second)
 		w.wantCalls(2)
+	})
+}
+
+// The watches have ended, so the caches keep trying to list. client-go's backoff is random.
+func TestNodeAsksAFailingServerOnceForEachList(t *testing.T) {
+	inLinkedWorld(t, func(w *world) {
+		w.nodeCaches = true
+		w.add(fixture.Secret("default", "unrelated", nil)) // This gives the caches a version.
+		w.start()
+		var requests, repeats, lastAt atomic.Int64
+		w.link.interceptWith(refuseIf(func(r *linkRequest) bool {
+			if now := time.Now().UnixNano(); r.Resource.Resource == claims {
+				requests.Add(1)
+				if lastAt.Swap(now) == now {
+					repeats.Add(1)
+				}
+			}
+			return true
+		}, unavailable))
+
+		w.pass(20 * time.Minute)
+		if requests.Load() == 0 || repeats.Load() > 0 {
+			w.Errorf("%d of %d requests for PVCs have repeated the previous one at once", repeats.Load(), requests.Load())
+		}
+
+		w.link.interceptWith(nil)
+		w.add(released("pv").Obj())
+		w.pass(2 * time.Minute)
+		w.wantCalls(1)
 	})
 }

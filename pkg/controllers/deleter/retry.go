@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/trace"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -38,7 +39,9 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 	c.metrics.failed(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
 		s.gaugeStatus = failing
-		s.reported = reportedWait{} // A later wait is reported again.
+		// A later wait is reported again. But if the API server has failed, the retry's check of the
+		// caches will fail for the same cause, which this event already names.
+		s.reported = reportedWait{at: time.Now(), namesObstacle: apierr.ServerFailed(err)}
 	})
 	c.events.Record(pv, provisioning.EventDeleteFailed(err))
 	return c.retry(pv)

@@ -55,7 +55,7 @@ type releaseState struct {
 	reported       reportedWait
 }
 
-// reportedWait is the last event that said why the deletion waits.
+// reportedWait is the last event that said why the deletion waits. After a failure, it has no message.
 type reportedWait struct {
 	message string
 	at      time.Time
