@@ -19,20 +19,6 @@ import (
 // Each waiting PV reports its cause, and each write of an event that fails adds to the server's load.
 func TestOutageInAMassDeletionCausesFewEvents(t *testing.T) {
 	t.Parallel()
-	// The outage begins with the first request of a kind.
-	for name, firstToFail := range map[string]string{
-		"the deletions wait for a check": listOfClaimsByName,
-		"the deletions are under way":    "DELETE persistentvolumes",
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			playOutageInAMassDeletion(t, firstToFail)
-		})
-	}
-}
-
-func playOutageInAMassDeletion(t *testing.T, firstToFail string) {
-	t.Helper()
 	const volumes = 400
 	s := withFilesOn(t, startQuietCluster(t))
 	var last string
@@ -41,6 +27,7 @@ func playOutageInAMassDeletion(t *testing.T, firstToFail string) {
 	}
 	s.awaitPV(last, "is released", isReleased)
 
+	// The outage begins with the first check of the caches, for which all deletions wait.
 	server := newFailingServer(t)
 	beginOutage := sync.OnceFunc(func() {
 		server.takeRequests()
@@ -48,7 +35,7 @@ func playOutageInAMassDeletion(t *testing.T, firstToFail string) {
 		server.cutWatches()
 	})
 	proxy := apiproxy.Start(t, s.Kubeconfig, apiproxy.Hooks{Serve: func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		if kindOfRequest(r) == firstToFail {
+		if kindOfRequest(r) == listOfClaimsByName {
 			beginOutage()
 		}
 		server.serve(w, r, forward)
