@@ -116,6 +116,7 @@ func TestMassDeletionSparesAFailingServer(t *testing.T) {
 	const pvs = 400
 	for _, outage := range []time.Duration{45 * time.Second, 30 * time.Minute} {
 		t.Run(outage.String(), func(t *testing.T) {
+			t.Parallel()
 			withTroubledServer(t, func(s *troubledServer) {
 				s.failAll(errUnavailable)
 				s.recordOnPVs(pvs)
@@ -175,6 +176,7 @@ func TestFailingEventsDelayNoOthers(t *testing.T) {
 		"only the PVs in it fail":        {"default/pv", 400, "default"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			withTroubledServer(t, func(s *troubledServer) {
 				s.failByPrefix(tc.failing)
 				s.recordOnPVs(tc.pvs)
@@ -210,6 +212,7 @@ func TestFailingEventsDoNotTakeAllTrials(t *testing.T) {
 	}
 
 	t.Run("another namespace has failed once", func(t *testing.T) {
+		t.Parallel()
 		withTroubledServer(t, func(s *troubledServer) {
 			s.failAll(errUnavailable)
 			recordBadEvents(s)
@@ -221,6 +224,7 @@ func TestFailingEventsDoNotTakeAllTrials(t *testing.T) {
 		})
 	})
 	t.Run("a new event of the same namespace", func(t *testing.T) {
+		t.Parallel()
 		withTroubledServer(t, func(s *troubledServer) {
 			s.failByPrefix("ns/bad")
 			recordBadEvents(s)

@@ -28,7 +28,7 @@ func (c *Controller) askHistory(
 		ClaimUID: op.Plan.Claim.UID,
 		Since:    op.RecordedAt,
 	}
-	return c.history.Ask(ctx, q, func() { c.claimQueue.Add(q.ClaimUID) }, func(cause error) {
+	answer := c.history.Ask(ctx, q, func() { c.claimQueue.Add(q.ClaimUID) }, func(cause error) {
 		// The claim is usually gone, so the plugin looks for the cause on the Lease.
 		event := provisioning.EventFailed(fmt.Errorf(
 			"waiting to learn whether its PersistentVolume has existed while no sidecar was watching: %w", cause))
@@ -37,6 +37,10 @@ func (c *Controller) askHistory(
 			c.events.Record(lease, event)
 		}
 	})
+	if answer == history.Lost && !op.MayHaveBeenBound(claim) {
+		return history.Never
+	}
+	return answer
 }
 
 // endOutdated ends a recovered operation whose PersistentVolume has existed, without a call.

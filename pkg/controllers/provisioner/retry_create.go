@@ -56,7 +56,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 	// (Orphaned), or is waiting for a node.
 	class := c.reader.ServedClass(recordedPlan.Class.Name)
 	input := provisioning.Observed{Standing: provisioning.StandingOf(recordedPlan, claim, class, c.node)}
-	input.HistoryLost = answer == history.Lost && state.MayHaveBeenBound(claim)
+	input.HistoryLost = answer == history.Lost
 	switch {
 	case input.Standing == provisioning.Orphaned:
 		if end := c.endOfOrphan(ctx, state.Operation); end != nil {
