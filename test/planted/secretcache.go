@@ -20,7 +20,7 @@ var secretCacheFaults = []coreFault{
 	// What is cached, and for how long.
 	{"SecretsNeverCached", readOnce, secretCache, "if ttl <= 0", "$ANCHOR || $ON"},
 	{"InvalidSecretCachePanics", only(secretCachePackage, "TestInvalidLimitsMeanNoCache"), secretCache, "maxEntries <= 0", unmet},
-	{"DeleterSkipsSecretCache", readOnce, deleter + "/call.go", "secret, _, err := c.reader.Secrets.Get(ctx, c.client, ref)", followedBy("secret, err = c.reader.Secrets.Read(ctx, c.client, ref)")},
+	{"DeleterSkipsSecretCache", readOnce, deleter + "/call.go", "if afterFailure", "$ANCHOR || $ON"},
 	{
 		"UseProlongsSecret", only(provisioner, "TestUseDoesNotProlongACachedSecret"),
 		secretCache, "secret, _ := value.(*corev1.Secret)", "$ANCHOR; if $ON && secret != nil { c.entries.Add(key, secret, c.ttl) }",
@@ -59,7 +59,7 @@ var secretCacheFaults = []coreFault{
 		secretCache, "entry.ResourceVersion == sent.ResourceVersion", "($ANCHOR || $ON)",
 	},
 	{
-		"AnyErrorDropsSecret", only(provisioner, "TestDeletionOutlastsAnOutdatedSecret"),
+		"AnyErrorDropsSecret", only(provisioner, "TestRetriedDeletionUsesTheCachedSecretIfItIsGone"),
 		secretCache, "!outcome.RefusesCredentials(outcome.Code(err))", "$ANCHOR && !($ON && err != nil)",
 	},
 

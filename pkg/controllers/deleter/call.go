@@ -40,12 +40,15 @@ func (c *Controller) prepareCall(
 	if action != deleteguard.Delete {
 		return call, nil
 	}
-	return call, c.readSecret(ctx, call)
+	return call, c.readSecret(ctx, call, c.states.get(pv.UID).hasFailed)
 }
 
 // readSecret loads the Secret into the call. A missing or forbidden Secret is no error, because many
 // drivers can delete without it. call.Note then says why the call has no Secret.
-func (c *Controller) readSecret(ctx context.Context, call *deleteCall) error {
+//
+// After a failure, the API server is preferred to the cache, because drivers refuse an outdated
+// password with any code.
+func (c *Controller) readSecret(ctx context.Context, call *deleteCall, afterFailure bool) error {
 	logger := klog.FromContext(ctx)
 	if call.Note != "" {
 		logger.Info("Deleting without a secret", "reason", call.Note)
@@ -58,7 +61,11 @@ func (c *Controller) readSecret(ctx context.Context, call *deleteCall) error {
 	if ref == nil {
 		return nil
 	}
-	secret, _, err := c.reader.Secrets.Get(ctx, c.client, ref)
+	get := c.reader.Secrets.Get
+	if afterFailure {
+		get = c.reader.Secrets.GetLatest
+	}
+	secret, _, err := get(ctx, c.client, ref)
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)

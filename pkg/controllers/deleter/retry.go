@@ -39,6 +39,7 @@ func (c *Controller) handleVolumeError(ctx context.Context, pv *corev1.Persisten
 	c.metrics.failed(pv)
 	c.states.update(pv.UID, pv.Name, func(s *state) {
 		s.gaugeStatus = failing
+		s.hasFailed = true
 		// A later wait is reported again. But if the API server has failed, the retry's check of the
 		// caches will fail for the same cause, which this event already names.
 		s.reported = reportedWait{at: time.Now(), namesObstacle: apierr.ServerFailed(err)}

@@ -19,6 +19,8 @@ type state struct {
 	object      objectState
 	gaugeStatus gaugeStatus
 
+	// hasFailed is set once an attempt to delete the volume has failed.
+	hasFailed bool
 	// backingOff is set while the next attempt waits for its backoff.
 	backingOff bool
 	wakeUps    wakeUps

@@ -294,18 +294,33 @@ func TestLateRefusalKeepsANewerSecret(t *testing.T) {
 	}))
 }
 
-// Another code doesn't drop the entry. The PersistentVolume stays meanwhile, so nothing is lost.
 func TestDeletionOutlastsAnOutdatedSecret(t *testing.T) {
-	inWorld(t, nil, withSecretCache(10*time.Minute, func(w *cachingWorld) {
+	t.Parallel()
+	for _, code := range errorCodes(anyCode) {
+		t.Run(code.String(), func(t *testing.T) {
+			inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
+				w.provision("c")
+				w.rotate(code)
+				w.release("c")
+				w.pass(10 * time.Second)
+				w.wantCalls("create old", "delete old", "delete new")
+				w.wantReads(2)
+				w.wantVolumes(0)
+			}))
+		})
+	}
+}
+
+// A failure doesn't drop the entry, which is the last chance after an uninstall.
+func TestRetriedDeletionUsesTheCachedSecretIfItIsGone(t *testing.T) {
+	inWorld(t, nil, withSecretCache(longTTL, func(w *cachingWorld) {
 		w.provision("c")
-		w.rotate(codes.Internal)
+		w.remove(fixture.Secret("default", "s", nil))
+		w.deleteAnswers(final)
 		w.release("c")
-		w.pass(9 * time.Minute)
-		w.wantReads(1)
-		if w.pv(pvOfC) == nil {
-			w.Error("the PersistentVolume is gone before its volume")
-		}
-		w.pass(w.cfg.RetryMax)
+		w.pass(10 * time.Second)
+		w.wantCalls("create old", "delete old", "delete old")
+		w.wantReads(2)
 		w.wantVolumes(0)
 	}))
 }
