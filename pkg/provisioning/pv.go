@@ -80,9 +80,11 @@ func checkVolume(req *csi.CreateVolumeRequest, vol *csi.Volume) error {
 // be existing storage. A driver that imports existing storage returns the actual size, which may be
 // less than the request. If the class has the reclaim policy Retain, that data must not be deleted.
 func (p *Plan) MayBeImported(err error) bool {
-	if !errors.Is(err, errTooSmall) {
-		return false
-	}
+	return errors.Is(err, errTooSmall) && p.ClassRetains()
+}
+
+// ClassRetains reports whether the plan's StorageClass has the reclaim policy Retain.
+func (p *Plan) ClassRetains() bool {
 	policy := p.Class.ReclaimPolicy
 	return policy != nil && *policy == corev1.PersistentVolumeReclaimRetain
 }

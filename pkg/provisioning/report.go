@@ -35,8 +35,8 @@ const (
 	// directory or the data of another claim, or may be older than its request.
 	ReportShared ReportReason = "shared"
 	// ReportKept means that a volume was kept for one of two reasons. Either its PersistentVolume
-	// was deleted while it had no claim or lacked the sidecar's finalizer, or the volume is too
-	// small and its class specifies Retain.
+	// was deleted while it had no claim or lacked the sidecar's finalizer, or the volume is
+	// unusable and its class specifies Retain.
 	ReportKept ReportReason = "kept"
 	// ReportNoSecret means that DeleteVolume has succeeded without the volume's Secret. Some
 	// drivers then delete nothing.
@@ -69,9 +69,9 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 	}
 }
 
-// sharedReasonOr returns ReportShared if a later claim can get the same storage under another
-// handle, and usual in all other cases. No PersistentVolume seems to use such storage, so the
-// runbook for the usual reason would tell the administrator to delete it.
+// sharedReasonOr returns ReportShared if the request can select existing storage, and usual in all
+// other cases. No PersistentVolume seems to use such storage, because another claim can get it under
+// another handle. So the runbook for the usual reason would tell the administrator to delete it.
 func sharedReasonOr(plan *Plan, usual ReportReason) ReportReason {
 	if ReusingParameter(plan.Request.GetParameters()) != "" {
 		return ReportShared
@@ -92,11 +92,14 @@ func adviceForRetained(plan *Plan, handle string) string {
 	return sharedWarningOr(plan, adviceToDelete)
 }
 
-// sharedWarningOr returns a warning if deleting the plan's volume could erase the data of other
-// claims, such as a whole storage container. In all other cases, it returns the usual advice.
+// sharedWarningOr returns a warning if deleting the plan's volume could erase older data or that
+// of other claims, such as a whole storage container. In all other cases, it returns the usual advice.
 func sharedWarningOr(plan *Plan, usual string) string {
 	if directory.ReusesAccessPoint(plan.Request.GetParameters()) {
 		return "Look for it in the storage system, but note that its access point may belong to another cluster"
+	}
+	if importsVolume(plan.Request.GetParameters()) {
+		return "Look for it in the storage system, but note that it may be the existing volume that its StorageClass imports"
 	}
 	if shared := directory.OfRequest(plan.Request.GetParameters()); shared.Known {
 		return fmt.Sprintf(

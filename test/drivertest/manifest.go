@@ -50,7 +50,7 @@ func readManifest(path string) (manifest, error) {
 		return manifest{}, fmt.Errorf("%s has no StorageClass", path)
 	}
 	if parameter := reusingParameter(m.class); parameter != "" {
-		return manifest{}, fmt.Errorf("the class in %s has the parameter %s, with which a volume can get an existing directory, "+
+		return manifest{}, fmt.Errorf("the class in %s has the parameter %s, with which a request can get existing storage, "+
 			"and this test would erase its files: remove the parameter from a copy of the class", path, parameter)
 	}
 	// Neither the reclaim policy nor a delete delay may keep a volume of the test.

@@ -50,6 +50,9 @@ func (c *Controller) cleanUpUnusable(
 		Handle:             p.handle,
 		Flaw:               flaw,
 		NameMayBeTruncated: c.sharing.NameMayBeTruncated(op.Plan, p.handle),
+		// The operation may know this before the cache does, because a new leader reads the claim
+		// from the API server.
+		Orphaned: op.Progress.IsOrphaned() || claimstate.IsBoundOrDeleted(p.cachedClaim),
 	}
 	if leftover.Judge() != deleteguard.Erase {
 		return c.keepUnusable(ctx, p, leftover) // The volume may hold somebody else's data.
@@ -135,10 +138,7 @@ func mayHoldData(s provisioning.Unsaved) bool {
 // keepUnusable ends the operation without deleting its volume.
 func (c *Controller) keepUnusable(ctx context.Context, p *pass, leftover deleteguard.Leftover) provisioning.Input {
 	standing := provisioning.Living
-	// The operation is orphaned if its claim no longer needs the volume. The operation may know
-	// that before the cache does, because a new leader reads the claim from the API server.
-	knownAsOrphan := leftover.Operation.Progress.IsOrphaned()
-	if knownAsOrphan || claimstate.IsBoundOrDeleted(p.cachedClaim) {
+	if leftover.Orphaned {
 		standing = provisioning.Orphaned
 	}
 

@@ -17,6 +17,8 @@ type Leftover struct {
 	Flaw error
 	// NameMayBeTruncated reports that the driver may have ignored the part of the name that is unique.
 	NameMayBeTruncated bool
+	// Orphaned reports that the claim of an Unusable volume no longer needs a volume.
+	Orphaned bool
 }
 
 // LeftoverKind says why a volume is left over.
@@ -44,8 +46,12 @@ const (
 	KeepImported
 	// KeepOlder keeps a volume that seems to be named after a parameter or its claim.
 	KeepOlder
-	// KeepReused keeps a volume whose class reuses directories or access points.
+	// KeepReused keeps a volume whose class reuses directories or access points, or imports a volume.
 	KeepReused
+	// KeepRetained keeps an unusable volume, in a class with the reclaim policy Retain, that an earlier
+	// process has requested for a claim that no longer needs it. external-provisioner forgets such a
+	// request when it restarts, so it would never delete the volume.
+	KeepRetained
 	// Erase allows the deletion of the volume.
 	Erase
 )
@@ -70,6 +76,8 @@ func (l Leftover) Judge() Fate {
 		return KeepOlder
 	case provisioning.ReusingParameter(plan.Request.GetParameters()) != "":
 		return KeepReused
+	case l.Orphaned && l.Operation.Recovered && plan.ClassRetains():
+		return KeepRetained
 	}
 	return Erase
 }
@@ -87,6 +95,8 @@ func (l Leftover) Explain() string {
 	case KeepReused:
 		parameter := provisioning.ReusingParameter(l.Operation.Plan.Request.GetParameters())
 		why = fmt.Sprintf("the parameter %s can select data that existed before the request", parameter)
+	case KeepRetained:
+		why = "its StorageClass specifies Retain"
 	case Erase:
 		return fmt.Sprintf("volume %q is deleted", l.Handle)
 	}
@@ -96,7 +106,11 @@ func (l Leftover) Explain() string {
 // Inheritance tells a user what a kept volume means for later claims, without a final period.
 func (l Leftover) Inheritance() string {
 	const inherited = "A later PVC, such as the next one of this name, can inherit its files, even those of an unfinished copy"
-	if provisioning.ReusingParameter(l.Operation.Plan.Request.GetParameters()) != "" {
+	parameter := provisioning.ReusingParameter(l.Operation.Plan.Request.GetParameters())
+	if parameter == provisioning.ImportingParameter {
+		return "A later PVC that imports the volume gets its data"
+	}
+	if parameter != "" {
 		// Other PVCs can use the directory under other handles, so nobody is told to remove it.
 		return inherited + ". To start empty, use a StorageClass that gives each volume its own directory"
 	}

@@ -27,6 +27,12 @@ func (c *Checker) KeepUnneeded(ctx context.Context, leftover deleteguard.Leftove
 	if holder := c.holderOfData(ctx, plan, leftover.Handle); holder.certain {
 		return c.LeaveTo(holder.pvName, leftover.Handle)
 	}
+	if leftover.Judge() == deleteguard.KeepRetained { // No later claim inherits this volume.
+		return provisioning.Abandoned{
+			Reason: provisioning.ReportKept,
+			Cause:  fmt.Sprintf("the PVC no longer needs it, but %s. It is unusable: %v", leftover.Explain(), leftover.Flaw),
+		}
+	}
 	return provisioning.Abandoned{
 		Reason: provisioning.ReportShared,
 		Cause:  "the PVC no longer needs it, but " + leftover.Explain() + ". " + leftover.Inheritance(),
@@ -103,8 +109,8 @@ func (c *Checker) KeepUnusable(
 		if !holder.certain {
 			report = c.reportKept(leftover)
 		}
-	case deleteguard.KeepImported, deleteguard.Erase:
-		// Any report on an imported volume is left to the state machine. No caller passes Erase.
+	case deleteguard.KeepImported, deleteguard.KeepRetained, deleteguard.Erase:
+		// Any report on an imported volume is left to the state machine. The other fates don't get here.
 	}
 
 	if standing == provisioning.Orphaned { // A deleted claim is not retried, so it doesn't have to pause.
@@ -132,7 +138,7 @@ func unusableWarning(leftover deleteguard.Leftover, holder dataHolder) error {
 		advice = "recreate the PVC to request a volume with another name, and delete this one in the storage system only if nobody needs its data"
 	case deleteguard.KeepImported:
 		advice = "recreate the PVC with that capacity, or expand the volume in the storage system"
-	case deleteguard.KeepOlder, deleteguard.KeepReused, deleteguard.Erase:
+	case deleteguard.KeepOlder, deleteguard.KeepReused, deleteguard.KeepRetained, deleteguard.Erase:
 		advice = "to use it with its data, recreate the PVC with the volume's size and without a data source. " +
 			"Or remove the volume in the storage system, if no PersistentVolume uses its data and nobody needs it"
 	}
