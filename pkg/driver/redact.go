@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -18,6 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"k8s.io/klog/v2"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/mountoption"
 )
 
 // logCalls is the gRPC interceptor that logs the request and response of a CSI call at verbosity 5.
@@ -95,7 +98,15 @@ const (
 // secrets could reach logs and events.
 type secretHolder interface{ GetSecrets() map[string]string }
 
+// capabilityHolder is a CSI request with mount flags, which can contain passwords.
+type capabilityHolder interface {
+	GetVolumeCapabilities() []*csi.VolumeCapability
+}
+
 var (
+	_ capabilityHolder = (*csi.CreateVolumeRequest)(nil)
+	_ capabilityHolder = (*csi.GetCapacityRequest)(nil)
+
 	_ secretHolder = (*csi.CreateVolumeRequest)(nil)
 	_ secretHolder = (*csi.DeleteVolumeRequest)(nil)
 )
@@ -106,12 +117,13 @@ type secrets [][]byte
 // secretsOf returns the forms in which a driver might quote the secrets of req. The forms are each
 // whole value, each line and JSON string within a value, and their URL and base64 encodings.
 func secretsOf(req any) secrets {
-	holder, ok := req.(secretHolder)
-	if !ok {
-		return nil
+	values := mountPasswordsOf(req)
+	if holder, ok := req.(secretHolder); ok {
+		values = slices.AppendSeq(values, maps.Values(holder.GetSecrets()))
 	}
+
 	var all secrets
-	for _, value := range holder.GetSecrets() {
+	for _, value := range values {
 		// Values from files end with a newline, which drivers trim.
 		trimmed := strings.TrimSpace(value)
 		if len(trimmed) < minSecretLength {
@@ -125,6 +137,25 @@ func secretsOf(req any) secrets {
 		}
 	}
 	return all
+}
+
+// mountPasswordsOf returns the passwords in the mount flags of req. It also returns each of those flags
+// as a whole, because a password can be too short to be replaced by itself, or contain a comma.
+func mountPasswordsOf(req any) (values []string) {
+	holder, ok := req.(capabilityHolder)
+	if !ok {
+		return nil
+	}
+	for _, capability := range holder.GetVolumeCapabilities() {
+		for _, flag := range capability.GetMount().GetMountFlags() {
+			for option := range strings.SplitSeq(flag, ",") {
+				if _, password, found := mountoption.Cut(option); found {
+					values = append(values, flag, password)
+				}
+			}
+		}
+	}
+	return values
 }
 
 // withURLForms returns the text itself, and the text as escaped in the path and the query of a URL.

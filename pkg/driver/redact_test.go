@@ -75,6 +75,32 @@ func TestSecretsAreRedacted(t *testing.T) {
 	}
 }
 
+func TestMountPasswordsAreRedacted(t *testing.T) {
+	t.Parallel()
+	flags := []string{"noatime", "username=u,password=hunter2,vers=3", "pass=x9", "token=with,comma"}
+	capabilities := []*csi.VolumeCapability{{
+		AccessType: &csi.VolumeCapability_Mount{Mount: &csi.VolumeCapability_MountVolume{MountFlags: flags}},
+	}}
+	for _, req := range []any{
+		&csi.CreateVolumeRequest{VolumeCapabilities: capabilities},
+		&csi.GetCapacityRequest{VolumeCapabilities: capabilities},
+	} {
+		ctx, log := withLogs(t)
+		refuse := func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
+			return status.Error(codes.Internal, "mount -o vers=3,password=hunter2 has failed")
+		}
+		err := logCalls(ctx, "method", req, &csi.CreateVolumeResponse{}, nil, refuse)
+
+		if got, want := status.Convert(err).Message(), "mount -o vers=3,password=***stripped*** has failed"; got != want {
+			t.Errorf("%T: the error is %q, want %q", req, got, want)
+		}
+		const want = `["noatime","***stripped***","***stripped***","***stripped***"]`
+		if text := strings.ReplaceAll(log.text(), `\"`, `"`); !strings.Contains(text, want) {
+			t.Errorf("%T: the log lacks %s:\n%s", req, want, text)
+		}
+	}
+}
+
 func TestErrorsWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	err := status.Error(codes.NotFound, "no such pool")

@@ -14,7 +14,7 @@
 //   - step.go begins an operation, step_creating.go handles the result of a call, and step_unsaved.go
 //     the result of saving the PersistentVolume.
 //   - step_open.go continues an open operation, which is one whose volume may exist although its
-//     calls have failed. It relies on calls.go, replan.go, rejected.go and outdated.go.
+//     calls have failed. It relies on calls.go, replan.go, rejected.go, outdated.go and passwords.go.
 //
 // controllers/provisioner/doc.go defines the terms, and traces a call that times out through these
 // files. docs/design/operations.md has the rules and their reasons.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 )
 
 // Input is something that has happened to a PersistentVolumeClaim or to its operation, which
@@ -74,6 +75,9 @@ type (
 		HistoryLost bool
 
 		topology topologyState
+		// WithClass sets these two fields.
+		classMissing bool
+		mountOptions []string
 	}
 
 	// Retried is the result of a successful PrepareCall. Its fields are explained there.
@@ -164,6 +168,16 @@ type (
 	// VolumeDeleted is the result of DeleteVolume. If Err is not nil, the volume may still exist.
 	VolumeDeleted struct{ Err error }
 )
+
+// WithClass returns the input with what the machine must know about the claim's current StorageClass.
+// class is nil if it is missing, or names another provisioner.
+func (in Observed) WithClass(class *storagev1.StorageClass) Observed {
+	in.classMissing = class == nil
+	if class != nil {
+		in.mountOptions = class.MountOptions
+	}
+	return in
+}
 
 // PopulatorSource is a data source that a volume populator handles.
 type PopulatorSource struct {

@@ -59,6 +59,8 @@ func (w world) userMoves(can option) {
 	repair := func(n *world) Input { n.wanted, n.nodeGone, n.queued = modelPlan, false, !n.dead; return nil }
 	can("the claim is deleted", !w.gone, func(n *world) Input { n.gone = true; return repair(n) })
 	can("the class is corrected", w.wanted == wrongClassPlan, repair)
+	can("the class is deleted", w.trouble == lostClass, func(n *world) Input { n.classGone = true; return repair(n) })
+	can("the class returns", w.classGone, func(n *world) Input { n.classGone = false; return repair(n) })
 	can("the policy is lifted", w.trouble == refusedClass, func(n *world) Input { n.lifted = true; return nil })
 	can("the node is deleted", w.wanted == lostNodePlan, func(n *world) Input { n.nodeGone = true; return nil })
 	can("the scheduler selects a node", w.wanted == nil, repair)
@@ -161,14 +163,16 @@ func (w *world) sync() Input {
 		return w.step(PVExists{Name: "v"})
 	case open && w.gone:
 		op, _ := OperationOf(w.state)
-		return w.step(Observed{Standing: Orphaned, Changed: op.Plan == wrongClassPlan})
+		return w.step(Observed{Standing: Orphaned, Changed: op.Plan == wrongClassPlan, classMissing: w.classGone})
+	case open && w.classGone:
+		return w.step(Observed{Err: errSome, classMissing: true})
 	case open && w.wanted == nil:
 		return w.step(Observed{Standing: WaitingForNode})
 	case open && w.nodeGone:
 		return w.step(Observed{SelectedNode: "lost", NodeGone: true})
 	case open:
 		return w.step(Observed{Plan: w.wanted, topology: topologyCurrent})
-	case w.gone, w.pv, w.wanted == nil:
+	case w.gone, w.pv, w.classGone, w.wanted == nil:
 		return w.step(NotNeeded{})
 	case w.nodeGone:
 		return w.step(Failed{Claim: claimOnLostNode, Err: outcome.With(outcome.Reschedule, errSome)})
@@ -270,7 +274,7 @@ func (w world) saves(can option) {
 		n.pv, n.retained = true, retains
 		return n.step(PVExists{Name: "v", Claim: modelClaim, Retained: retains})
 	})
-	if w.pv || w.trouble == wrongClass || w.trouble == lostNode || w.trouble == replacedNode || w.trouble == takenName || w.trouble == refusedClass {
+	if w.pv || w.trouble == wrongClass || w.trouble == lostClass || w.trouble == lostNode || w.trouble == replacedNode || w.trouble == takenName || w.trouble == refusedClass {
 		return
 	}
 	can("the PersistentVolume is saved, and the response is lost", true, func(n *world) Input {

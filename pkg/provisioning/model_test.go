@@ -145,7 +145,7 @@ var routine = []string{
 // Once the cause is repaired, a living claim gets its PersistentVolume, without a restart and without a day's wait. Refused
 // Leases need no repair.
 func TestModelBindsLivingClaims(t *testing.T) {
-	repairs := []string{"the class is corrected", "the node is deleted", "the scheduler selects a node"}
+	repairs := []string{"the class is corrected", "the class returns", "the node is deleted", "the scheduler selects a node"}
 	inAllStates(t, func(m *model, i int) string {
 		repaired := slices.Concat(repairs, routine)
 		switch m.worlds[i].trouble { //nolint:exhaustive // the others need nothing more

@@ -34,6 +34,7 @@ type trouble string
 
 const (
 	wrongClass    trouble = "a wrong class"
+	lostClass     trouble = "a deleted class"
 	lostNode      trouble = "a full or lost node"
 	replacedNode  trouble = "a slow volume whose node is replaced"
 	sameName      trouble = "a claim of the same name, whose volume may have the same directory"
@@ -49,7 +50,7 @@ const (
 const modelTimeout = 10 * time.Second
 
 var (
-	troubles   = []trouble{wrongClass, lostNode, replacedNode, sameName, knownPath, takenName, refusedPV, refusedClass, refusedLeases, rollback, interference}
+	troubles   = []trouble{wrongClass, lostClass, lostNode, replacedNode, sameName, knownPath, takenName, refusedPV, refusedClass, refusedLeases, rollback, interference}
 	epoch      = time.Unix(1e6, 0)
 	machine    = Machine{Driver: "d", RetryMax: time.Minute, CreateTimeout: func(*csi.CreateVolumeRequest) time.Duration { return modelTimeout }}
 	modelClaim = &corev1.PersistentVolumeClaim{}
@@ -223,6 +224,8 @@ type world struct {
 	data     bool // a user has written to the volume and retained it
 	reported bool // the administrator was told to look for the volume
 
+	classGone bool
+
 	namesake    *namesake
 	hadNamesake bool // there is only one in a story
 
@@ -340,7 +343,7 @@ func (w *world) pass(day bool) {
 		}
 	}
 	w.state = changeOperation(w.state, func(op *Operation) {
-		age(&op.Calls.mayRunSince, &op.cutOffAt, &op.nodeGoneSince)
+		age(&op.Calls.mayRunSince, &op.cutOffAt, &op.nodeGoneSince, &op.classMissingSince)
 		op.notBefore = time.Time{}
 		if day || op.repeatUntil.Before(epoch.Add(maxRequestAge)) {
 			age(&op.repeatUntil)

@@ -118,6 +118,8 @@ type Operation struct {
 	orphanNotBefore time.Time
 	// nodeGoneSince is when the selected node was first found missing.
 	nodeGoneSince time.Time
+	// classMissingSince is when the claim began to wait for its missing StorageClass.
+	classMissingSince time.Time
 	// repeatUntil is set once the request's topology no longer matches the cluster. The request may
 	// still be repeated until this time.
 	repeatUntil time.Time
@@ -132,6 +134,9 @@ type Operation struct {
 	// topologyCompared reports that this process has compared the request's topology with the cluster's.
 	topologyCompared bool
 }
+
+// AwaitsClass reports whether the claim was last seen waiting for its missing StorageClass.
+func (op Operation) AwaitsClass() bool { return !op.classMissingSince.IsZero() }
 
 // OperationOf returns the operation of a state, and whether it has one.
 func OperationOf(s State) (Operation, bool) {

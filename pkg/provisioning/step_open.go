@@ -225,6 +225,7 @@ func (m Machine) resumeRecovered(in Recovered, now time.Time) (State, []Action) 
 // observed decides the next attempt of an open operation, after its claim has been read again.
 func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Action) {
 	spacing := m.Spacing(s.Plan)
+	s.Plan = s.Plan.WithPasswords(in.mountOptions)
 	s.Progress.OrphanedSince = trueSince(s.Progress.OrphanedSince, in.Standing == Orphaned, now)
 	s.Progress.WaitingSince = trueSince(s.Progress.WaitingSince, in.Standing == WaitingForNode, now)
 	s.nodeGoneSince = trueSince(s.nodeGoneSince, in.NodeGone, now)
@@ -239,9 +240,12 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 		return m.abandon(s.Operation, ReportUnattended,
 			fmt.Sprintf("%v, which a repeat of the request could overwrite", s.Progress.WhyUnattended()))
 	}
-	if cause := s.expiry(in, now); cause != "" {
+	if cause := s.expiry(in, spacing, now); cause != "" {
 		return m.abandon(s.Operation, ReportExpired, cause)
 	}
+	// This comes after expiry, which needs to know how long the wait has lasted until now.
+	s.classMissingSince = trueSince(s.classMissingSince, in.classMissing && in.Standing != Orphaned, now)
+
 	if in.Standing == WaitingForNode {
 		// No call is sent while the claim waits for a node that this process serves.
 		s.BusySince = time.Time{}
@@ -261,10 +265,19 @@ func (m Machine) observed(s Uncertain, in Observed, now time.Time) (State, []Act
 }
 
 // expiry returns why the operation is given up, or "" if it continues.
-func (op Operation) expiry(in Observed, now time.Time) string {
+func (op Operation) expiry(in Observed, spacing time.Duration, now time.Time) string {
 	progress := op.Progress
 	if hasLasted(progress.OrphanedSince, maxIdle, now) || hasLasted(progress.WaitingSince, maxIdle, now) {
 		return "the PVC has not needed it here for 24 hours"
+	}
+
+	// The class may have been deleted because it names existing storage, which a repeat would get erased.
+	// A short wait doesn't count, because tools delete a class and its claims together.
+	hasWaitedForClass := hasLasted(op.classMissingSince, spacingsToSettle*spacing, now)
+	isClassBack := !in.classMissing && !in.Changed
+	if in.Standing == Orphaned && hasWaitedForClass && !isClassBack {
+		return "the PVC no longer needs it, and the request is not repeated because its StorageClass was deleted " +
+			"and may have named existing storage"
 	}
 
 	// If the class of an orphaned operation has changed, the recorded request was probably wrong. With

@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/mountoption"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
@@ -72,9 +73,11 @@ type secretRefs struct {
 }
 
 // Encode returns the operation as JSON for the Lease with the given UID. The same operation always
-// results in the same text. A long topology requirement is reduced to one term. Encode fails if the
-// operation is too large for an annotation, or if the request isn't valid UTF-8.
+// results in the same text. A long topology requirement is reduced to one term, and mount options lose
+// their passwords. Encode fails if the operation is too large for an annotation, or if the request isn't
+// valid UTF-8.
 func Encode(op Operation, leaseUID types.UID) (string, error) {
+	op.PersistentVolume.MountOptions = mountoption.WithoutPasswords(op.PersistentVolume.MountOptions)
 	requirement := op.Request.GetAccessibilityRequirements()
 	if isLong(requirement) {
 		requirement = firstTerm(requirement)
@@ -247,14 +250,14 @@ func decompress(data []byte, limit int) ([]byte, error) {
 	return text, nil
 }
 
-// MarshalRequest returns the request as JSON without its secrets. The same request always results
-// in the same text. It returns an error if a string isn't valid UTF-8.
+// MarshalRequest returns the request as JSON without its secrets and the passwords in its mount flags.
+// The same request always results in the same text. It returns an error if a string isn't valid UTF-8.
 func MarshalRequest(req *csi.CreateVolumeRequest) ([]byte, error) {
 	return marshalRequest(req, req.GetAccessibilityRequirements())
 }
 
 func marshalRequest(req *csi.CreateVolumeRequest, requirement *csi.TopologyRequirement) ([]byte, error) {
-	text, err := protojson.Marshal(provisioning.RequestWith(req, requirement, nil))
+	text, err := protojson.Marshal(provisioning.WithoutPasswords(provisioning.RequestWith(req, requirement, nil)))
 	if err != nil {
 		return nil, err
 	}

@@ -168,6 +168,26 @@ func TestSecretsAreNotEncoded(t *testing.T) {
 	}
 }
 
+func TestMountPasswordIsNotEncoded(t *testing.T) {
+	withOption := func(option string) Operation {
+		op := full()
+		op.PersistentVolume.MountOptions = []string{"noatime", option}
+		op.Request.GetVolumeCapabilities()[0].GetMount().MountFlags = []string{"noatime", option}
+		return op
+	}
+	const option = "username=u,password=hunter2,vers=3"
+
+	op := withOption(option)
+	golden.Compare(t, "testdata/v1-mount-password.json", mustEncode(t, op)+"\n")
+	wantOperation(t, op, withOption(option))
+
+	decoded, err := (Reader{}).decode(mustEncode(t, op), leaseUID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantOperation(t, decoded, withOption("username=u,password="))
+}
+
 func TestLongTopologyIsReduced(t *testing.T) {
 	op := full()
 	var terms []*csi.Topology

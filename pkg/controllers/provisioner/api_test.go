@@ -31,6 +31,8 @@ type apiServer struct {
 	deletes int      // number of DELETE requests
 	fail    func(verb, resource, name string) error
 	denied  map[string]bool // verb on persistentvolumes → denied
+	// inspect, if not nil, sees each object that an instance creates or updates.
+	inspect func(runtime.Object)
 	// distant delays each request by 300 ms.
 	distant atomic.Bool
 
@@ -85,7 +87,10 @@ func (a *apiServer) react(action clienttesting.Action) (runtime.Object, error) {
 	if resource == "persistentvolumes" && a.denied[verb] {
 		return nil, apierrors.NewForbidden(action.GetResource().GroupResource(), name, fmt.Errorf("cannot %s resource %q", verb, resource))
 	}
-	if create, ok := action.(clienttesting.CreateAction); ok {
+	if create, ok := action.(clienttesting.CreateAction); ok { // An update has the same methods.
+		if a.inspect != nil {
+			a.inspect(create.GetObject())
+		}
 		if review, ok := create.GetObject().(*authorizationv1.SelfSubjectAccessReview); ok {
 			review.Status.Allowed = a.allows(review.Spec.ResourceAttributes)
 			return review, nil

@@ -115,20 +115,22 @@
 // Lease, or else on the sidecar's pod. The limit is shorter in these cases:
 //
 //   - If the class has changed, it is an hour, or zero if no call was cut off (Operation.expiry).
+//   - If the PVC had waited for its missing class for the settling time, it is zero (Operation.expiry).
 //   - If the node of a local volume is gone, it is an hour (node.go).
 //   - For the oldest of more than 1,000 orphans, it is an hour, and zero beyond 10,000 (claimstate/orphans.go).
 //
 // A volume that may hold somebody else's data is not deleted. It is reported as "shared", unless another
 // PV is known to look after that data. These are the main cases:
 //
-//   - If the class reuses directories or access points, row 3 ends the operation without a further call
-//     (endOfOrphan in retry_create.go, deleteguard/orphan.go). A repeat could overwrite existing files.
+//   - If the class reuses directories or access points, or imports a volume, row 3 ends the operation without a
+//     further call (endOfOrphan in retry_create.go, deleteguard/orphan.go). A repeat could overwrite existing files.
 //   - If the handle is named after a parameter or the PVC, the storage may be older than the request. Row 8
 //     then saves no PV, unless that would have Retain (saveUnclaimed, deleteguard/leftover.go).
 //   - If another PV has the handle, row 8 saves none either.
 //
 // A restart loses little. The Lease has the request, the fields of the future PV, and Progress, so the 24
-// hours keep counting. It has neither Secret values, nor the handle, nor Calls. resume.go sends the input
+// hours keep counting. It has neither Secret values, nor the handle, nor Calls. Row 3 takes the passwords
+// of mount options from the class again (provisioning/passwords.go). resume.go sends the input
 // Recovered, which leads to Uncertain and row 3, unless row 8 has already happened. The new process assumes
 // that a call is still running, so the settling time of ending B begins again. If the request needs a
 // Secret that the class no longer names, or whose class is gone, no call is sent, and the operation waits

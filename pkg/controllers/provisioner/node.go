@@ -165,7 +165,7 @@ func (c *Controller) leaveToOtherNode(claim *corev1.PersistentVolumeClaim) {
 func (c *Controller) awaitNode(
 	ctx context.Context, p *pass, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass,
 ) loop.Result {
-	next := c.step(ctx, p, provisioning.Observed{Standing: provisioning.WaitingForNode})
+	next := c.step(ctx, p, provisioning.Observed{Standing: provisioning.WaitingForNode}.WithClass(class))
 	if c.ownership != nil && class != nil {
 		if _, _, retry := c.ownership.Own(ctx, claim, class); retry != loop.Done() {
 			return retry

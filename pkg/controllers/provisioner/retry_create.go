@@ -91,7 +91,7 @@ func (c *Controller) retryCreate(ctx context.Context, p *pass, state provisionin
 	if input.Err != nil {
 		c.noteFailure(ctx, provisioning.Failed{Claim: claim, Err: input.Err})
 	}
-	return c.step(ctx, p, input)
+	return c.step(ctx, p, input.WithClass(class))
 }
 
 // lacksOnlyClass reports whether the class is missing, unless prepareRetry holds the call anyway for

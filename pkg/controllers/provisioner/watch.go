@@ -60,12 +60,13 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.claimQueue.Forget(old.UID)
 
 	// Queue the claim if it has a state without an operation, so that a worker drops the state. An
-	// operation notices the deletion at its next retry, so it is queued only if it waits for a node.
+	// operation notices the deletion at its next retry, so it is queued only if it waits for a node,
+	// or for its class. The length of the latter wait decides whether the request is repeated.
 	state := c.states.Get(old.UID)
 	op, hasOperation := provisioning.OperationOf(state)
 	hasOnlyState := state != nil && !hasOperation
 	waitsForNode := !op.Progress.WaitingSince.IsZero()
-	if hasOnlyState || waitsForNode {
+	if hasOnlyState || waitsForNode || op.AwaitsClass() {
 		c.claimQueue.Add(old.UID)
 	}
 }
@@ -121,6 +122,7 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 	c.rebinder.OnClass(ctx, old, now)
 	if now == nil {
 		c.metrics.labels.ForgetClass(old.Name)
+		c.queueOperationsOf(old)
 		return
 	}
 
@@ -140,6 +142,18 @@ func (c *Controller) onClass(ctx context.Context, old, now *storagev1.StorageCla
 		waiting = append(waiting, slices.DeleteFunc(c.failing.claimsOf(now.Name), hasState)...)
 	}
 	for _, uid := range waiting {
+		c.claimQueue.Add(uid)
+	}
+}
+
+// queueOperationsOf queues the claims that have an operation and still need a volume of the deleted
+// class. Their wait for the class then counts from now, and not from the end of their backoff.
+func (c *Controller) queueOperationsOf(deleted *storagev1.StorageClass) {
+	needsClass := func(state provisioning.State) bool {
+		op, hasOperation := provisioning.OperationOf(state)
+		return hasOperation && op.Plan.Class.Name == deleted.Name && !op.Progress.IsOrphaned()
+	}
+	for _, uid := range c.states.Where(needsClass) {
 		c.claimQueue.Add(uid)
 	}
 }

@@ -163,6 +163,7 @@ func (x *Explainer) replan(
 ) *provisioning.Plan {
 	placement := provisioning.Placement{Node: volume.SelectedNode(expl.Claim), Outstanding: true}
 	facts := x.Reader.Facts(ctx, expl.Claim, class, placement)
+	recorded.Plan = recorded.Plan.WithPasswords(class.MountOptions)
 	rebuilt := provisioning.Replan(recorded.Plan, facts, x.Reader.Settings)
 	call := recorded.NextRequest(rebuilt.Plan, x.clock.Now())
 
