@@ -54,7 +54,8 @@ var (
 	failedReads = only(sweep, "TestFailedReadBesideAStaleCacheErasesNothing")
 )
 
-var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults, troubledServerFaults)
+var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults, troubledServerFaults,
+	keepingOperationFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.
