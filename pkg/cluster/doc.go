@@ -13,6 +13,7 @@
 //  4. listwatch.go fills it, and firstlist.go does that faster at the start of a central sidecar.
 //  5. trim.go shrinks each object before it is stored.
 //  6. read.go returns the stored objects as API objects, by name or through the indexes of index.go.
+//     insideindex.go finds the PVs that are inside a volume.
 //
 // # Single requests
 //

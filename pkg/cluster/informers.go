@@ -101,6 +101,8 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 	cfg.Resync = cmp.Or(cfg.Resync, 15*time.Minute)
 	trim := cfg.trimmer()
 	byHandle := pvsByHandle(trim.handle)
+	pvIndexers := indexers(byHandle, pvsByPath, releasedPVsByPath)
+	pvIndexers[pvsByEnclosure] = enclosureBuckets
 
 	core, storage := cfg.Client.CoreV1(), cfg.Client.StorageV1()
 	var errs []error
@@ -123,7 +125,7 @@ func NewInformers(cfg InformersConfig) (*Informers, error) {
 		}.from(core.PersistentVolumeClaims(metav1.NamespaceAll))),
 		pvs: newCache(CacheConfig{
 			Name: "persistentvolumes", Example: &corev1.PersistentVolume{}, Client: cfg.Client, Resync: cfg.Resync,
-			Trim: trim.pv, Indexers: indexers(byHandle, pvsByPath, releasedPVsByPath),
+			Trim: trim.pv, Indexers: pvIndexers,
 		}.from(core.PersistentVolumes())),
 		classes: newCache(CacheConfig{
 			Name: "storageclasses.storage.k8s.io", Example: &storagev1.StorageClass{}, Client: cfg.Client, Trim: trimClass,

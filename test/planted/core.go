@@ -55,7 +55,7 @@ var (
 )
 
 var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults, troubledServerFaults,
-	keepingOperationFaults)
+	insideFaults, keepingOperationFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.

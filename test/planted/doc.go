@@ -10,5 +10,6 @@
 //   - faults.go has those of crash safety, rebinding and undelete, and core.go those of the other features.
 //   - wiring.go has those of the wiring, and plugin.go those of the kubectl plugin.
 //   - labelfilter.go and secretcache.go have those of one flag each.
+//   - inside.go has those that erase a PV inside a volume, or keep a volume for the wrong PV.
 //   - recent.go and troubledserver.go have those that misread a troubled API server.
 package main

@@ -116,8 +116,8 @@ var otherFaults = []fault{
 	// undelete calls the data safe after a DeleteVolume call.
 	unit("SentDeletionOverlooked", undelete, "TestUndeleteAfterDeleteVolumeWasSent", shortcut{undelete, "deletionSent", "false"}),
 	// A hand-written NFS PV protects nothing without a delete delay.
-	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay",
-		shortcut{guardTable, "isWantedStaticNFS", "false"}),
+	unit("OwnDirectoryErased", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryUnderAnotherNameOfItsServer",
+		shortcut{guardTable, "heedsStaticNFS", "f.HadDelay()"}),
 	// A Failed NFS PV blocks a deletion forever.
 	unit("FailedNFSVolumeBlocks", deleter, "TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay",
 		shortcut{guardTable, "isWantedStaticNFS", "true"}),

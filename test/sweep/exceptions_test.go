@@ -53,11 +53,13 @@ var exceptions = []exception{
 		},
 	},
 	{
-		name:   "a PV with an nfs source is no twin of a volume without a delay in a reused directory",
+		name:   "a PV with an nfs source that isn't Bound doesn't protect a reused directory without a delay",
 		manual: "docs/data-loss.md#another-pv-uses-the-data",
 		rules:  protectionsOfStaticPV,
 		matches: func(w *world, _ testCase, v *pv) bool {
-			return v.Spec.NFS != nil && w.delay == 0 && w.story.parameters != nil && w.storage[placeOf(v)].savedForWaitingPVC
+			boundAt := w.boundSince[v.Name]
+			wasNotBound := boundAt == 0 || boundAt > w.erasing[placeOf(v)].known.otherPVs
+			return v.Spec.NFS != nil && wasNotBound && w.delay == 0 && w.story.parameters != nil && w.storage[placeOf(v)].savedForWaitingPVC
 		},
 	},
 	{

@@ -179,6 +179,11 @@ var volumeStories = map[string]story{
 		given:      []step{create, remove},
 		steps:      []step{mountByHand, wait(delay)},
 	},
+	"mounted-by-hand": {
+		parameters: directoryOfPVC,
+		given:      []step{create, mountByHand},
+		steps:      []step{remove},
+	},
 	"rebind": {
 		delay:   delay,
 		rebinds: true,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	snapshotclient "github.com/kubernetes-csi/external-snapshotter/client/v8/clientset/versioned"
@@ -39,6 +40,9 @@ type Cache interface {
 	PVsByPath(path string) []*corev1.PersistentVolume
 	// ReleasedPVsByPath returns those of them whose deletion may have begun.
 	ReleasedPVsByPath(path string) []*corev1.PersistentVolume
+	// PVsInside yields the PersistentVolumes that may be inside the volume with these keys; see
+	// directory.Directory.KeysOfVolume.
+	PVsInside(keys []string) iter.Seq[*corev1.PersistentVolume]
 	// PVOfClaim returns the PersistentVolume whose claimRef has this UID. It needs to find only those
 	// that were named under earlier values of the --volume-name-* flags; see Settings.HasEarlierName.
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume

@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -23,6 +24,7 @@ func (r *Reader) Objects() deleteguard.Objects {
 	return deleteguard.Objects{
 		Settings:      r.Settings,
 		Sharing:       r.Sharing,
+		Inside:        r.Inside,
 		Claim:         r.Cache.Claim,
 		Asking:        r.Cache.ClaimsAskingFor,
 		AttachmentsOf: r.Cache.AttachmentsOf,
@@ -55,6 +57,28 @@ func (r *Reader) cachedCandidates(vol provisioning.BackingVolume) []*corev1.Pers
 		pvs = append(pvs, r.Cache.PVsByPath(vol.Directory.Path)...)
 	}
 	return pvs
+}
+
+// Inside implements deleteguard.Objects.Inside for the cached PersistentVolumes.
+func (r *Reader) Inside(vol provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
+	return func(yield func(provisioning.BackingVolume) bool) {
+		for pv := range r.Cache.PVsInside(vol.Directory.KeysOfVolume(vol.Name, vol.Handle)) {
+			if r.MayShareData(pv) && !yield(r.VolumeOf(pv)) {
+				return
+			}
+		}
+	}
+}
+
+// ListedInside returns the PersistentVolumes inside vol that Inside may miss or have in an outdated
+// version, because the cache hasn't caught up. They come from the same list as those of CurrentSharing.
+func (r *Reader) ListedInside(ctx context.Context, vol provisioning.BackingVolume) ([]provisioning.BackingVolume, error) {
+	listed, err := r.listedVolumes(ctx)
+	if err != nil || listed == nil {
+		return nil, err
+	}
+	isInside := func(other provisioning.BackingVolume) bool { return deleteguard.IsInside(other, vol) }
+	return r.volumesOf(slices.Collect(listed.others.Inside(vol)), isInside), nil
 }
 
 // ReleasedSharing looks in the opposite direction from Sharing. It returns the volumes whose deletion

@@ -31,6 +31,7 @@ func (c *Controller) judgeCached(v provisioning.BackingVolume) judgement {
 		Settings:      c.settings,
 		Volume:        caches.Volume,
 		Sharing:       caches.Sharing,
+		Inside:        caches.Inside,
 		Claim:         caches.otherClaim,
 		AttachmentsOf: caches.AttachmentsOf,
 		Asking:        caches.othersAsking,
@@ -52,6 +53,7 @@ func (c *Controller) judgeLive(live *liveObjects) judgement {
 
 		// The twins, the PVC in claimRef and the attachments are live if readLive has read them.
 		Sharing:       live.sharing,
+		Inside:        live.inside,
 		Claim:         live.claim,
 		AttachmentsOf: live.attachmentsOf,
 
@@ -73,8 +75,8 @@ func (c *Controller) judge(v provisioning.BackingVolume, objects deleteguard.Obj
 	judged.facts, judged.Verdict = objects.Judge(v, time.Now())
 	// If an earlier attempt has kept the volume for a twin, that twin still counts even if it is
 	// gone by now. A retry must not delete the data that was kept.
-	if twin := c.states.get(v.PV.UID).keptFor; twin != nil {
-		judged.facts.Twins = append(judged.facts.Twins, twin)
+	if kept := c.states.get(v.PV.UID).kept; kept != nil && kept.Twin != nil {
+		judged.facts.Twins = append(judged.facts.Twins, kept.Twin)
 		judged.Verdict = deleteguard.Judge(judged.facts)
 	}
 	return judged
@@ -93,7 +95,7 @@ func (c *Controller) addMemory(facts *deleteguard.PVFacts) {
 	// The cache is checked last. All memory of pv is dropped when pv leaves the cache, so the values
 	// above are complete only if the cache still has pv.
 	facts.Leaving = pvState.volume != volumeExists || // The volume is deleted, or left to a twin.
-		pvState.keptFor != nil ||
+		pvState.kept != nil ||
 		c.reader.CachedPV(pv) == nil
 }
 

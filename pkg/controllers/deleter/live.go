@@ -34,7 +34,7 @@ type liveObjects struct {
 	pv    *corev1.PersistentVolume
 	class *storagev1.StorageClass
 
-	// twins are the other PVs with the same handle or directory, by name.
+	// twins are the other PVs with the same handle or directory, or inside the volume, by name.
 	twins map[string]*corev1.PersistentVolume
 	// onlyTwins reports that only the twins that were read count, and not the others in the cache.
 	onlyTwins bool

@@ -2,17 +2,20 @@ package deleter
 
 import (
 	"context"
+	"iter"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // readTwins reads the twins of a released volume from the API server. Twins are the other
-// PersistentVolumes (PVs) with the same handle or directory, and most volumes have none.
+// PersistentVolumes (PVs) with the same handle or directory, or inside the volume. Most volumes have none.
 func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached judgement) error {
 	// If the verdict rests on one twin, only that twin is read, because thousands may share a directory.
 	live.onlyTwins = cached.Twin != nil
@@ -25,6 +28,11 @@ func (c *Controller) readTwins(ctx context.Context, live *liveObjects, cached ju
 	if err != nil {
 		return err
 	}
+	inside, err := c.reader.ListedInside(ctx, cached.facts.Volume)
+	if err != nil {
+		return err
+	}
+	candidates = append(candidates, inside...)
 	for _, twin := range cached.facts.Twins {
 		candidates = append(candidates, twin.BackingVolume)
 	}
@@ -76,18 +84,40 @@ func (live *liveObjects) readSuccessor(ctx context.Context, cached judgement) er
 // sharing returns the twins of v that were read and, unless onlyTwins is set, the other cached ones.
 func (live *liveObjects) sharing(v provisioning.BackingVolume) (twins []provisioning.BackingVolume) {
 	if !live.onlyTwins {
-		twins = slices.DeleteFunc(live.reader.Sharing(v), func(twin provisioning.BackingVolume) bool {
-			_, wasRead := live.twins[twin.Name]
-			return wasRead
-		})
+		twins = slices.DeleteFunc(live.reader.Sharing(v), live.wasRead)
 	}
+	return append(twins, lists.Filter(live.readVolumes(), v.SharesData)...)
+}
 
-	for _, pv := range live.twins {
-		if pv == nil || !live.reader.MayShareData(pv) {
-			continue
+// inside is like sharing, for the PVs that may be inside v.
+func (live *liveObjects) inside(v provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
+	return func(yield func(provisioning.BackingVolume) bool) {
+		for _, twin := range live.readVolumes() {
+			if !yield(twin) {
+				return
+			}
 		}
-		if twin := live.volumeOf(pv); v.SharesData(twin) {
-			twins = append(twins, twin)
+		if live.onlyTwins {
+			return
+		}
+		for twin := range live.reader.Inside(v) {
+			if !live.wasRead(twin) && !yield(twin) {
+				return
+			}
+		}
+	}
+}
+
+func (live *liveObjects) wasRead(twin provisioning.BackingVolume) bool {
+	_, found := live.twins[twin.Name]
+	return found
+}
+
+// readVolumes returns the volumes of the twins that were read and still exist, sorted by name.
+func (live *liveObjects) readVolumes() (twins []provisioning.BackingVolume) {
+	for _, name := range slices.Sorted(maps.Keys(live.twins)) {
+		if pv := live.twins[name]; pv != nil && live.reader.MayShareData(pv) {
+			twins = append(twins, live.volumeOf(pv))
 		}
 	}
 	return twins

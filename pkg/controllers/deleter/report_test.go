@@ -19,13 +19,6 @@ func deletedWhileAvailable(pv *corev1.PersistentVolume) *corev1.PersistentVolume
 	return pv
 }
 
-func inSubDir(b *fixture.PVBuilder, subDir string) *corev1.PersistentVolume {
-	pv := b.Obj()
-	pv.Spec.CSI.VolumeHandle = "nas#export#" + subDir + "#" + pv.Name
-	pv.Spec.CSI.VolumeAttributes = map[string]string{"server": "nas", "share": "export", "subDir": subDir}
-	return pv
-}
-
 func TestReportForADeletedAvailablePV(t *testing.T) {
 	t.Parallel()
 	disk := func(name string) *fixture.PVBuilder { return released(name).Handle("disk") }

@@ -48,8 +48,8 @@ type releaseState struct {
 	dueAt, askedAt time.Time
 	// startedOver is set if the last attempt took too long to rely on the caches.
 	startedOver bool
-	// keptFor is the twin (another volume with the same data) for which this volume is kept, if any.
-	keptFor *deleteguard.Twin
+	// kept is the verdict with which the volume is kept, if it is.
+	kept *deleteguard.Verdict
 	// waitingSince is when the deletion began to wait for other work of this process, or zero.
 	waitingSince time.Time
 	// awaitedRetries counts the retries since a claim began to wait for the deletion.

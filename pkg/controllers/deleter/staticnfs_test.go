@@ -80,15 +80,15 @@ func TestNFSVolumesThatKeepNothing(t *testing.T) {
 		delayOfADay(s)
 		s.Node = &kit.Node{Name: "here"}
 	}
-	provisioned := fixture.PV("look").ProvisionedBy("example.com/nfs").Policy(corev1.PersistentVolumeReclaimRetain)
+	ofProvisioner := fixture.PV(pvB).ProvisionedBy("example.com/nfs").Policy(corev1.PersistentVolumeReclaimRetain)
 	for name, tc := range map[string]struct {
 		configure func(*kit.Setup)
 		pv        *fixture.PVBuilder
 	}{
-		"in a reused directory":  {nil, staticNFS("look")},
-		"in node deployment":     {onNode, staticNFS("look")},
-		"the whole export":       {delayOfADay, staticNFS("look").NFS("nas", "/export")},
-		"of another provisioner": {delayOfADay, provisioned.NFS("nas", "/export/team")},
+		"not Bound, in a reused directory": {nil, staticNFS("look").Phase(corev1.VolumeReleased)},
+		"in node deployment":               {onNode, staticNFS("look")},
+		"the whole export":                 {delayOfADay, staticNFS("look").NFS("nas", "/export")},
+		"of another provisioner":           {delayOfADay, ofProvisioner.NFS("nas", "/export/team")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -173,8 +173,9 @@ func TestStaticNFSVolumeProtectsAnOwnDirectoryWithoutADelay(t *testing.T) {
 func TestStaticNFSVolumesThatKeepNoDirectoryWithoutADelay(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*world, *corev1.PersistentVolume){
-		"the class reuses directories": func(w *world, _ *corev1.PersistentVolume) {
+		"the class reuses directories, and the PV isn't Bound": func(w *world, _ *corev1.PersistentVolume) {
 			w.add(fixture.Class("nfs").Parameters(map[string]string{"server": "nas", "subDir": "${pvc.metadata.name}"}).Obj())
+			w.update(staticNFS("look").NFS("nas", "/export/pv").Phase(corev1.VolumeAvailable).Obj())
 		},
 		"the driver leaves the directory alone": func(_ *world, pv *corev1.PersistentVolume) {
 			pv.Spec.CSI.VolumeHandle = "nas#export#pv##retain"
@@ -187,8 +188,9 @@ func TestStaticNFSVolumesThatKeepNoDirectoryWithoutADelay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
 				pv := inOwnDirectory()
+				w.add(staticNFS("look").NFS("nas", "/export/pv").Obj())
 				change(w, pv)
-				w.add(pv, staticNFS("look").NFS("nas", "/export/pv").Obj())
+				w.add(pv)
 				w.start()
 				w.pass(time.Minute)
 				w.wantCallsAt(0)
@@ -208,5 +210,14 @@ func TestStaticNFSVolumeDoesNotEndTheDelayOfAnOwnDirectory(t *testing.T) {
 		w.remove("look")
 		w.pass(day)
 		w.wantCallsAt(day)
+	})
+}
+
+// Without a UUID in the path, only the rule for doubtful twins covers another name of the server.
+func TestStaticNFSVolumeProtectsAnOwnDirectoryUnderAnotherNameOfItsServer(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.add(inOwnDirectory(), staticNFS("look").NFS("192.0.2.1", "/export/pv").Obj())
+		w.start()
+		w.wantFate(inOwnDirectory(), isKept, "look")
 	})
 }

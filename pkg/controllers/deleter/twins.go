@@ -12,7 +12,8 @@ import (
 )
 
 // This file removes a released PersistentVolume (PV) without calling DeleteVolume, because a twin has
-// its data. A twin is another volume with the same handle or directory.
+// its data. A twin is another volume with the same handle or directory, or one inside the volume. A whole
+// export is kept in the same way, without a twin.
 
 // leaveToTwin removes the PV if the live objects confirm the cached verdict that a twin has its data.
 func (c *Controller) leaveToTwin(ctx context.Context, prepared *preparedAttempt) loop.Result {
@@ -34,8 +35,8 @@ func (c *Controller) leaveToTwin(ctx context.Context, prepared *preparedAttempt)
 func (c *Controller) keepForTwin(ctx context.Context, pv *corev1.PersistentVolume, judged judgement) loop.Result {
 	var isRepeat bool
 	c.states.update(pv.UID, pv.Name, func(s *state) {
-		isRepeat = s.keptFor != nil
-		s.keptFor = judged.Twin
+		isRepeat = s.kept != nil
+		s.kept = new(judged.Verdict)
 	})
 	if isRepeat {
 		return c.removeWithoutVolume(ctx, pv, judged)
@@ -90,6 +91,7 @@ func eventKept(judged judgement) provisioning.Event {
 
 func eventLeftBehind(judged judgement) provisioning.Event {
 	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
-		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, even when nobody uses its directory anymore",
+		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, "+
+			"and may be deleted there only when no PersistentVolume leads into it and nobody needs its files",
 		judged.facts.Volume.Handle, judged.Cause)}
 }

@@ -69,7 +69,7 @@ func (c *Controller) noteRelease(oldPV, newPV *corev1.PersistentVolume) {
 	switch {
 	case !volume.ShouldDelete(newPV):
 		if wasReleased { // It is claimed again or has Retain, so its twins can rely on it.
-			c.states.update(newPV.UID, newPV.Name, func(s *state) { s.keptFor = nil })
+			c.states.update(newPV.UID, newPV.Name, func(s *state) { s.kept = nil })
 		}
 		// The tracker forgets the PV, unless its volume is already erased. A PVC may recreate an
 		// erased volume, and the provisioner must then know that this PV won't delete it.

@@ -1,7 +1,9 @@
 package waits
 
 import (
+	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -52,6 +54,7 @@ func (l Lists) Objects(settings provisioning.Settings, perNode bool, now time.Ti
 		Holders:  &deleteguard.Holders{},
 		Volume:   volumes.named,
 		Sharing:  volumes.sharingDataWith,
+		Inside:   volumes.inside,
 		Asking: func(pvName string) []*corev1.PersistentVolumeClaim {
 			return askingClaims[pvName]
 		},
@@ -102,7 +105,10 @@ func (l Lists) indexVolumes(settings provisioning.Settings, perNode bool, now ti
 		byName:   make(map[string]*corev1.PersistentVolume, len(l.Volumes)),
 		byData:   deleteguard.Index{},
 	}
-	for _, pv := range slices.Concat(staticNFS, l.Volumes) {
+	// A message names the first PV inside a volume, which must not change from run to run.
+	pvs := slices.Concat(staticNFS, l.Volumes)
+	slices.SortFunc(pvs, func(a, b *corev1.PersistentVolume) int { return strings.Compare(a.Name, b.Name) })
+	for _, pv := range pvs {
 		index.byName[pv.Name] = pv
 		index.byData.Add(index.volumeOf(pv))
 	}
@@ -118,14 +124,28 @@ func (x *volumeIndex) named(pvName string) provisioning.BackingVolume {
 func (x *volumeIndex) sharingDataWith(v provisioning.BackingVolume) []provisioning.BackingVolume {
 	var sharing []provisioning.BackingVolume
 	for _, pv := range x.byData.Candidates(v) {
-		// In node deployment, the drivers of different nodes may use the same handle for different
-		// volumes.
-		isOnOtherNode := x.perNode && !equality.Semantic.DeepEqual(v.PV.Spec.NodeAffinity, pv.Spec.NodeAffinity)
-		if other := x.volumeOf(pv); !isOnOtherNode && v.SharesData(other) {
+		if other := x.volumeOf(pv); !x.areOnDifferentNodes(v.PV, pv) && v.SharesData(other) {
 			sharing = append(sharing, other)
 		}
 	}
 	return sharing
+}
+
+// inside implements deleteguard.Objects.Inside.
+func (x *volumeIndex) inside(v provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
+	return func(yield func(provisioning.BackingVolume) bool) {
+		for pv := range x.byData.Inside(v) {
+			if !x.areOnDifferentNodes(v.PV, pv) && !yield(x.volumeOf(pv)) {
+				return
+			}
+		}
+	}
+}
+
+// areOnDifferentNodes can be true only in node deployment, where the drivers of different nodes may use
+// the same handle or path for different volumes.
+func (x *volumeIndex) areOnDifferentNodes(a, b *corev1.PersistentVolume) bool {
+	return x.perNode && !equality.Semantic.DeepEqual(a.Spec.NodeAffinity, b.Spec.NodeAffinity)
 }
 
 // volumeOf converts a PersistentVolume to the form that the guards judge.

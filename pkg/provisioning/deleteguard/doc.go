@@ -3,12 +3,13 @@
 // and the model in the tests, and also judges the twins of a volume. The caller describes the cluster
 // as Objects, asks for the Verdict, and acts on it. The package does no I/O.
 //
-// A twin is another volume with the same handle or directory. docs/design/deletion.md has the rules and
-// their reasons.
+// A twin is another volume with the same handle or directory, or one inside the judged volume.
+// docs/design/deletion.md has the rules and their reasons.
 //
 // # The ordinary path
 //
-//  1. gather.go collects the facts about a volume and its twins from the Objects.
+//  1. gather.go collects the facts about a volume and its twins from the Objects. A caller
+//     without a cache finds the twins with index.go.
 //  2. facts.go declares those PVFacts.
 //  3. guards.go has the table of guards, and asks them in order.
 //  4. verdict.go declares the result.
@@ -17,6 +18,7 @@
 //
 //   - twins.go judges the twins that share the volume's directory, and handle.go those with its handle.
 //     twinreasons.go puts their reasons into words.
+//   - inside.go keeps a whole export, and a volume that has another PersistentVolume inside it.
 //   - holders.go remembers which of many twins stays longest, so that they aren't all judged each time.
 //   - rebind.go keeps a volume that a recreated claim may get back.
 //

@@ -42,6 +42,7 @@ type PVFacts struct {
 	Leaving bool
 
 	// Twins are the other volumes with the same handle or directory, including those being created.
+	// If no other guard holds the volume, they also include the PVs inside it.
 	Twins []*Twin
 }
 
@@ -91,8 +92,7 @@ func (f *PVFacts) heedsStaticNFS() bool {
 	}
 	// If the class reuses directories, a forgotten PV would keep the old files for a recreated PVC.
 	// With a confirmed onDelete: retain, DeleteVolume erases nothing.
-	isLeftAlone := f.Volume.Directory.Retains && f.Volume.Directory.Confirmed
-	return f.HadDelay() || (HasOwnDirectory(f.Volume) && !isLeftAlone)
+	return f.HadDelay() || (HasOwnDirectory(f.Volume) && !f.Volume.Directory.IsLeftAlone())
 }
 
 // VolumeOf returns the volume of pv. class is the StorageClass that pv names, or nil if there is none.

@@ -1,6 +1,7 @@
 package deleteguard
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -25,6 +26,8 @@ type Objects struct {
 	Volume func(pvName string) provisioning.BackingVolume
 	// Sharing returns the volumes whose data DeleteVolume for v may erase. It may include v.
 	Sharing func(v provisioning.BackingVolume) []provisioning.BackingVolume
+	// Inside yields, in a fixed order, at least the volumes for which IsInside is true.
+	Inside func(v provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume]
 	// Claim returns the PVC of that name, or nil if there is none.
 	Claim func(namespace, name string) *corev1.PersistentVolumeClaim
 	// Asking returns the unbound PVCs that name the PV in volumeName.
@@ -76,7 +79,18 @@ func (o Objects) Judge(v provisioning.BackingVolume, now time.Time) (PVFacts, Ve
 		longest := slices.MaxFunc(facts.Twins, facts.compareStay)
 		o.Holders.remember(group, holder{pvName: longest.Name, chosenAt: now, retained: longest.retains()}, version)
 	}
-	return facts, Judge(facts)
+	verdict := Judge(facts)
+	if verdict.Action != Delete {
+		return facts, verdict
+	}
+
+	// The PVs inside the volume count only now. During a delay, a brief look at the files must not
+	// remove the PV, and of the many volumes of one directory, only the last has to search.
+	if found := o.twinsInside(&facts); len(found) > 0 {
+		facts.Twins = append(facts.Twins, found...)
+		verdict = Judge(facts)
+	}
+	return facts, verdict
 }
 
 // needsNoOtherTwin reports whether a verdict that was reached with only one twin is final. Another
@@ -126,35 +140,4 @@ func (o Objects) twin(v provisioning.BackingVolume, now time.Time) *Twin {
 		return &Twin{BackingVolume: v, ownVerdict: Verdict{Action: Ignore}}
 	}
 	return NewTwin(o.ownFacts(v, now))
-}
-
-// Index finds the volumes that share data, for a caller that has a list of PVs and no cache.
-type Index map[indexKey][]*corev1.PersistentVolume
-
-// indexKey has either a volume handle or the path of a directory.
-type indexKey struct {
-	handle string
-	path   string
-}
-
-func keysOf(v provisioning.BackingVolume) [2]indexKey {
-	return [...]indexKey{{handle: v.Handle}, {path: v.Directory.Path}}
-}
-
-// Add adds the PersistentVolume of v.
-func (index Index) Add(v provisioning.BackingVolume) {
-	for _, key := range keysOf(v) {
-		if key != (indexKey{}) {
-			index[key] = append(index[key], v.PV)
-		}
-	}
-}
-
-// Candidates returns the PVs that have the handle of v or the path that it erases. Some may appear
-// twice. The caller may modify the slice.
-func (index Index) Candidates(v provisioning.BackingVolume) []*corev1.PersistentVolume {
-	if !v.Directory.Known {
-		return slices.Clone(index[indexKey{handle: v.Handle}])
-	}
-	return slices.Concat(index[indexKey{handle: v.Handle}], index[indexKey{path: v.Directory.Path}])
 }

@@ -40,6 +40,8 @@ type guard struct {
 	// appliesToCleanup is set if the guard also applies when the PV of a lost node is removed. That
 	// cleanup calls no driver, so it skips the guards that only protect others from DeleteVolume.
 	appliesToCleanup bool
+	// isForeseeable is set if the guard can tell that the volume will be kept before its PV is released.
+	isForeseeable bool
 	// judge returns a Verdict with a Cause if the guard holds the volume.
 	judge func(f *PVFacts) Verdict
 }
@@ -85,16 +87,27 @@ var guards = slices.Concat(
 			kind: "ClonesFinished", statement: "no clone of the volume is being created",
 			reason: "CloneSource", action: AwaitSidecar, appliesToCleanup: false, judge: clonesFinished,
 		},
-		// These two come last, because they may remove the PV, which then no longer protects its
-		// directory.
+		// These come last, because they may remove the PV, which then no longer protects its directory.
 		{
 			kind: "DirectoryUnshared", statement: "no other volume has its directory",
 			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: directoryUnshared,
 		},
 		{
+			kind: "NotWholeExport", statement: "its directory is not a whole export",
+			reason: "Shared", action: Keep, notForTwins: true, isForeseeable: true, judge: notWholeExport,
+		},
+		{
 			kind: "NoDoubtfulTwin", statement: "no volume that may have its directory holds it",
 			reason: "Shared", action: AwaitUser, notForTwins: true, appliesToCleanup: false, judge: noDoubtfulTwin,
 			annotations: []string{wellknown.AnnDirectory},
+		},
+		{
+			kind: "NoVolumeInside", statement: "its directory contains no other volume",
+			reason: "Shared", action: Keep, notForTwins: true, isForeseeable: true, judge: noVolumeInside,
+		},
+		{
+			kind: "NoPVLeadsInto", statement: "no hand-written PersistentVolume needs its files",
+			reason: "Shared", action: AwaitUser, notForTwins: true, isForeseeable: true, judge: noPVLeadsInto,
 		},
 	},
 )

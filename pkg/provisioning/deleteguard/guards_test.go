@@ -91,6 +91,19 @@ func with(others ...PVFacts) func(*PVFacts) {
 	}
 }
 
+func wholeExport(f *PVFacts) { f.Volume.Directory.ErasesExport = true }
+
+// containing adds a twin in a subdirectory.
+func containing(other PVFacts) func(*PVFacts) {
+	other.Volume.Directory.Path += "/below"
+	other.Volume.PV.Spec.ClaimRef.UID = "unrelated-to-its-name"
+	return func(f *PVFacts) {
+		twin := NewTwin(other)
+		twin.isInside = true
+		f.Twins = append(f.Twins, twin)
+	}
+}
+
 func delayed(f *PVFacts) {
 	f.Delay = provisioning.DeletionDelay{Duration: time.Hour, Until: now.Add(time.Hour)}
 }
@@ -214,6 +227,14 @@ func TestJudge(t *testing.T) {
 		"that would not delete it":          {edit: with(inDirectory("z", static))},
 		"a smaller name is due too":         {edit: with(inDirectory("a")), want: AwaitSidecar, guard: "DirectoryUnshared"},
 		"the other one has given it up":     {edit: with(inDirectory("z", givenUp))},
+
+		"a whole export":             {edit: wholeExport, want: Keep, guard: "NotWholeExport", warns: true, says: `"nas/dir"`},
+		"a whole export with a twin": {edit: all(wholeExport, with(inDirectory("a", bound))), want: HandOver, guard: "DirectoryUnshared"},
+		"a volume inside":            {edit: containing(inDirectory("a", inDelay)), want: Keep, guard: "NoVolumeInside", warns: true, says: "Volume a"},
+		"a hand-written PV inside": {
+			edit: containing(inDirectory("a", byHand, bound)), want: AwaitUser, guard: "NoPVLeadsInto", warns: true, says: "Volume a",
+		},
+
 		"the other one is being created": {
 			edit: with(inDirectory("z", beingCreated)), want: AwaitSidecar, guard: "DirectoryUnshared", says: "default/z", mayBeDeleting: true,
 		},
@@ -225,7 +246,7 @@ func TestJudge(t *testing.T) {
 			t.Errorf("%s: got %+v, want action %d of guard %q", name, got, tc.want, tc.guard)
 			continue
 		}
-		if hasHolder := got.Action == Keep || got.Action == HandOver; hasHolder && got.Twin == nil {
+		if hasHolder := got.Action == Keep || got.Action == HandOver; hasHolder && (got.Twin == nil) != (len(f.Twins) == 0) {
 			t.Errorf("%s: the verdict names no twin", name)
 		}
 		if got.Action != Delete && (!strings.Contains(got.Cause.Error(), tc.says) || Checks()[got.Passed] != got.Guard) {

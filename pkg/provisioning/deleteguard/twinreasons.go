@@ -45,6 +45,9 @@ func (f *PVFacts) twinCause(twin *Twin, reason twinReason) error {
 // sharedData says what the judged volume and the twin have in common.
 func (f *PVFacts) sharedData(twin *Twin) string {
 	kind := f.overlapWith(twin)
+	if kind == inside {
+		return fmt.Sprintf("the volume is referenced by the path %q of PersistentVolume %s", twin.Directory, twin.Name)
+	}
 	if kind == sameDirectory {
 		return fmt.Sprintf("directory %q is also used by PersistentVolume %s", f.Volume.Directory, twin.Name)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
-// Twin is another volume with the same handle or directory as the one being judged, so DeleteVolume for
-// one may erase the data of the other. Its PersistentVolume (PV) is nil while it is being created.
+// Twin is another volume whose data DeleteVolume for the judged one may erase. It has the same handle or
+// directory, or is inside that volume. Its PersistentVolume (PV) is nil while it is being created.
 type Twin struct {
 	provisioning.BackingVolume
 	// ownVerdict comes from the guards (the conditions for DeleteVolume) that concern only the twin
@@ -22,6 +22,8 @@ type Twin struct {
 	leaving bool
 	// vanishing reports that the twin's PV is about to go without DeleteVolume, and isn't attached.
 	vanishing bool
+	// isInside reports that the twin was found inside the judged volume; see inside.go.
+	isInside bool
 }
 
 // NewTwin judges a volume that has a PersistentVolume as the twin of another.
@@ -60,11 +62,14 @@ const (
 	doubtful overlap = iota
 	sameHandle
 	sameDirectory
+	inside
 )
 
 func (f *PVFacts) overlapWith(twin *Twin) overlap {
 	switch {
-	case f.Volume.Directory.Erases(twin.Directory): // This comes first, so that a directory is deleted only once.
+	case twin.isInside:
+		return inside
+	case f.Volume.Directory.Erases(twin.Directory): // This precedes the handle, so that a directory is deleted only once.
 		return sameDirectory
 	case twin.Handle == f.Volume.Handle:
 		return sameHandle
@@ -226,6 +231,12 @@ func noDoubtfulTwin(f *PVFacts) Verdict {
 	if twin != nil && !f.HadDelay() {
 		twin = f.longestStaying(doubtful, (*Twin).isWantedStaticNFS)
 	}
+	return f.keepOrAwait(twin)
+}
+
+// keepOrAwait keeps the volume for a twin with Retain, and waits for any other, both with a Warning. It
+// lets the volume pass if twin is nil.
+func (f *PVFacts) keepOrAwait(twin *Twin) Verdict {
 	if twin == nil {
 		return Verdict{}
 	}

@@ -26,8 +26,8 @@ const (
 	AwaitCluster
 	// AwaitSidecar means waiting for other work of the sidecar, which is normal for a few seconds.
 	AwaitSidecar
-	// Keep means that the PV is removed without DeleteVolume, because another volume, called a twin,
-	// has the data and won't delete it. The decision is final, even if the twin is removed first.
+	// Keep means that the PV is removed without DeleteVolume, usually because another volume, called a
+	// twin, has the data and won't delete it. The decision is final, even if the twin is removed first.
 	Keep
 	// HandOver means that the PV is removed without DeleteVolume, and a twin deletes the data later.
 	HandOver

@@ -22,6 +22,8 @@ const (
 	// StaticNFS is a hand-written PersistentVolume with an nfs source. It belongs to no driver, but
 	// administrators use one to mount the directory of a FileServer volume.
 	StaticNFS
+	// Other is a hand-written PersistentVolume of any other driver that names a path, but no host.
+	Other
 )
 
 // Directory is where a volume has its data. The zero value means that it has no directory.
@@ -31,12 +33,15 @@ type Directory struct {
 	Host string
 	// Secret is the deletion Secret of a PV that names no Host. DeleteVolume may take the host from it.
 	Secret string
-	// Path has no slash at either end.
+	// Path has no slash at either end. It is "." for the root of a file server.
 	Path string
 
 	// Known reports that the driver creates and deletes exactly this directory. It is false for a
 	// volume that only uses the Path, such as a static one.
 	Known bool
+	// ErasesExport reports that the directory is the top of what the driver mounts, and that
+	// DeleteVolume would empty it.
+	ErasesExport bool
 	// Archives reports that DeleteVolume renames the directory instead of erasing it.
 	Archives bool
 	// Retains reports that DeleteVolume leaves the directory alone.
@@ -55,7 +60,7 @@ type Directory struct {
 // elsewhere in its handles.
 func (d Directory) Keeps() int {
 	switch {
-	case d.Retains && d.Confirmed:
+	case d.IsLeftAlone():
 		return 4
 	case d.Archives && d.Confirmed:
 		return 3
@@ -66,6 +71,9 @@ func (d Directory) Keeps() int {
 	}
 	return 0
 }
+
+// IsLeftAlone reports whether it is certain that DeleteVolume doesn't touch the directory.
+func (d Directory) IsLeftAlone() bool { return d.Retains && d.Confirmed }
 
 // Same reports whether two volumes have the same directory, and one of them creates and deletes it. An
 // empty Host or Secret matches any other.

@@ -17,6 +17,12 @@ func owned(f Family, host, path string) Directory {
 
 func used(f Family, host, path string) Directory { return Directory{Family: f, Host: host, Path: path} }
 
+func wholeExport(path string) Directory {
+	d := owned(FileServer, "nas", path)
+	d.ErasesExport = true
+	return d
+}
+
 func TestOfPV(t *testing.T) {
 	t.Parallel()
 	archiving := owned(FileServer, "nas", "a")
@@ -32,13 +38,16 @@ func TestOfPV(t *testing.T) {
 		"it archives":                {"nas##a#pv#archive", values{"server": "nas", "subDir": "a", "ondelete": "Archive"}, archiving},
 		"static, all in the share":   {"by-hand", values{"server": "nas", "share": "/export/a"}, used(FileServer, "nas", "export/a")},
 		"the handle lacks the path":  {"by-hand", values{"server": "nas", "share": "export", "subDir": "x"}, used(FileServer, "nas", "export/x")},
-		"only a slash":               {"nas#export#/#pv", values{"server": "nas", "share": "export", "subDir": "/"}, used(FileServer, "nas", "export")},
+		"only a slash":               {"nas#export#/#pv", values{"server": "nas", "share": "export", "subDir": "/"}, wholeExport("export")},
+		"the root of the server":     {"nas###pv", values{"server": "nas", "share": "/", "subDir": "/"}, wholeExport(".")},
+		"a dot, and no field for it": {"192.0.2.1", values{"server": "nas", "share": "export", "subDir": "."}, used(FileServer, "nas", "export")},
+		"CephFS":                     {"by-hand", values{"rootPath": "/volumes/a/"}, used(Other, "", "volumes/a")},
 		"Azure Files":                {"group#account#data##pv#ns", values{"shareName": "${pvc.metadata.name}"}, owned(Azure, "account", "data")},
 		"Azure Blob, static":         {"by-hand", values{"containername": "data", "storageAccount": "account"}, used(Azure, "account", "data")},
-		"Azure, a share of its own":  {"group#account#pv###ns", nil, Directory{}},
+		"Azure, a share of its own":  {"group#account#pv###ns", nil, used(Azure, "account", "pv")},
 		"only a server":              {"vol-1", values{"server": "nas"}, Directory{}},
 		"only a share":               {"vol-1", values{"share": "true"}, Directory{}},
-		"subDir without a server":    {"fs#parent#pv", values{"subDir": "parent"}, Directory{}},
+		"subDir without a server":    {"fs#parent#pv", values{"subDir": "parent"}, used(Azure, "parent", "pv")},
 		"an access point, unlabeled": {"fs-1::fsap-1", nil, Directory{}},
 		"a disk":                     {"vol-1", values{"type": "ssd"}, Directory{}},
 	} {
@@ -46,6 +55,32 @@ func TestOfPV(t *testing.T) {
 		pv.Spec.CSI.VolumeAttributes = tc.attributes
 		if got := OfPV(pv); got != tc.want {
 			t.Errorf("%s: got %#v, want %#v", name, got, tc.want)
+		}
+	}
+}
+
+func TestWhichPVsAreHandWritten(t *testing.T) {
+	t.Parallel()
+	const uid = "0b1c2d3e-4f50-4172-8394-a5b6c7d8e9f0"
+	claim := fixture.Claim("data").UID(uid).Obj()
+	for name, tc := range map[string]struct {
+		pv              *fixture.PVBuilder
+		wantHandWritten bool
+	}{
+		"named after its PVC":       {fixture.PV("pvc-" + uid).BoundTo(claim), false},
+		"with a shortened name":     {fixture.PV("pvc-0b1c2d3e").BoundTo(claim), false},
+		"moved to another PVC":      {fixture.PV("pvc-" + uid).ProvisionedBy("driver"), false},
+		"a UUID and no annotation":  {fixture.PV("pvc-" + uid), true},
+		"an annotation and no UUID": {fixture.PV("static").ProvisionedBy("driver"), true},
+		"more after the UUID":       {fixture.PV("pvc-" + uid + "-staging1").ProvisionedBy("driver"), true},
+	} {
+		pv := tc.pv.Handle("group#account#share").Obj()
+		if got := IsHandWritten(pv); got != tc.wantHandWritten {
+			t.Errorf("%s: is hand-written: %t", name, got)
+		}
+		// The path of an ordinary volume would only cost memory.
+		if hasPath := OfPV(pv).Path != ""; hasPath != (pv.Spec.ClaimRef == nil) {
+			t.Errorf("%s: has the path in its handle: %t", name, hasPath)
 		}
 	}
 }
@@ -70,6 +105,7 @@ func TestOfRequest(t *testing.T) {
 	}{
 		"by claim":            {ofClaim(values{"server": "nas", "share": "/e", "subDir": "${pvc.metadata.namespace}/${pvc.metadata.name}"}), owned(FileServer, "nas", "e/ns/data"), "subDir"},
 		"without metadata":    {values{"server": "nas", "subdir": "${pvc.metadata.name}"}, owned(FileServer, "nas", "${pvc.metadata.name}"), "subDir"},
+		"a whole export":      {values{"server": "nas", "share": "/", "subDir": "/"}, wholeExport("."), "subDir"},
 		"a fixed share":       {values{"shareName": "common"}, owned(Azure, "", "common"), "shareName"},
 		"a container":         {ofClaim(values{"containerName": "${pvc.metadata.name}", "storageAccount": "a"}), owned(Azure, "a", "data"), "containerName"},
 		"an access point":     {accessPoints(), owned(AccessPoint, "fs-1", "base/ns/data"), "subPathPattern"},

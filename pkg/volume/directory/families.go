@@ -1,6 +1,7 @@
 package directory
 
 import (
+	"cmp"
 	"path"
 	"slices"
 	"strconv"
@@ -9,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // These StorageClass parameters and volume attributes name the directory in which a CSI driver keeps a
@@ -37,6 +37,10 @@ const (
 	keyPath    = "path"
 	keyVolName = "volName"
 	keyMasters = "masterAddr"
+
+	// Hand-written volumes of other drivers, such as CephFS and JuiceFS.
+	keyRootPath = "rootPath"
+	keySubPath  = "subPath"
 )
 
 const claimNamePlaceholder = "${pvc.metadata.name}"
@@ -116,12 +120,26 @@ func OfPV(pv *corev1.PersistentVolume) Directory {
 			return d
 		}
 	}
+	if MayBeHandWritten(pv) {
+		return mountedByHand(pv.Spec.CSI)
+	}
 	return Directory{}
+}
+
+// mountedByHand returns what a hand-written PV mounts if no naming scheme has found its directory.
+// The PV of a provisioned volume can look the same, but shares nothing, and must cost no memory.
+func mountedByHand(source *corev1.CSIPersistentVolumeSource) Directory {
+	attributes := values(source.VolumeAttributes)
+	if mounted := cmp.Or(attributes.get(keyRootPath), attributes.get(keySubPath)); mounted != "" {
+		return usedDirectory(Other, "", mounted)
+	}
+	account, share := shareInHandle(source.VolumeHandle)
+	return usedDirectory(Azure, account, share)
 }
 
 // IsStaticNFS reports whether a PersistentVolume has an nfs source, and no provisioner has created it.
 func IsStaticNFS(pv *corev1.PersistentVolume) bool {
-	return pv.Spec.NFS != nil && pv.Annotations[wellknown.AnnProvisionedBy] == ""
+	return pv.Spec.NFS != nil && (!NamesProvisioner(pv) || IsHandWritten(pv))
 }
 
 // OfRequest returns the directory that a CreateVolume request names, if other PVCs can get it too.
@@ -195,99 +213,14 @@ func ReusesAccessPoint(parameters map[string]string) bool {
 	return reuses
 }
 
-// The values of onDelete with which DeleteVolume doesn't erase a directory.
-const (
-	onDeleteArchive = "archive"
-	onDeleteRetain  = "retain"
-)
-
-// OnDelete returns the value of onDelete in the parameters or attributes of an NFS or SMB volume if
-// that makes the driver keep the files. Otherwise it returns "".
-func OnDelete(parameters map[string]string) string {
-	value := strings.ToLower(values(parameters).get(keyOnDelete))
-	keepsFiles := value == onDeleteArchive || value == onDeleteRetain
-	if keepsFiles && namesServer(parameters) {
-		return value
-	}
-	return ""
-}
-
-// OnDeleteOfPV is OnDelete for an existing volume. DeleteVolume gets only the volume handle, so an
-// attribute counts only if the handle agrees. A handwritten or recreated PersistentVolume can have
-// any attribute.
-func OnDeleteOfPV(pv *corev1.PersistentVolume) string {
-	const (
-		// An NFS handle has the form server#share#subDir#uuid#onDelete.
-		indexInNFSHandle = 4
-		// An SMB handle has the form source#subDir#uuid#onDelete.
-		indexInSMBHandle = 3
-	)
-	source := pv.Spec.CSI
-	if source == nil {
-		return ""
-	}
-	onDelete := OnDelete(source.VolumeAttributes)
-	if onDelete == "" {
-		return ""
-	}
-
-	index := indexInSMBHandle
-	if values(source.VolumeAttributes).get(keyServer) != "" {
-		index = indexInNFSHandle
-	}
-	parts := strings.Split(source.VolumeHandle, "#")
-	if index < len(parts) && strings.EqualFold(parts[index], onDelete) {
-		return onDelete
-	}
-	return ""
-}
-
 // ReadsAttribute reports whether OfPV reads the volume attribute with this key.
 func ReadsAttribute(key string) bool {
 	read := [...]string{
 		keyServer, keySource, keyShare, keySubDir, keyOnDelete,
 		keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters,
+		keyRootPath, keySubPath,
 	}
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
-}
-
-// isForFileServer tells NFS and SMB apart from drivers for which subDir is only the parent of each
-// volume's directory. A subDir named after the PVC always counts, because overlooking one would cost
-// data.
-func isForFileServer(parameters values, subDir string) bool {
-	return namesServer(parameters) || strings.Contains(subDir, claimNamePlaceholder)
-}
-
-func namesServer(v values) bool { return v.get(keyServer) != "" || v.get(keySource) != "" }
-
-func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
-	attributes := values(pv.Spec.CSI.VolumeAttributes)
-	if !namesServer(attributes) {
-		return Directory{}
-	}
-	subDir := strings.Trim(attributes.get(keySubDir), "/")
-	dir := onFileServer(attributes, subDir)
-
-	// DeleteVolume gets only the handle, so the driver deletes the directory only if the handle names it.
-	if subDir == "" || !strings.Contains(pv.Spec.CSI.VolumeHandle, subDir) {
-		return usedDirectory(FileServer, dir.Host, dir.Path)
-	}
-	dir.Confirmed = dir.Known && OnDeleteOfPV(pv) != ""
-	return dir
-}
-
-// onFileServer returns a known directory of NFS, which has a server and a share, or of SMB, whose
-// source has the form //server/share.
-func onFileServer(settings values, subDir string) Directory {
-	source := strings.TrimLeft(strings.ReplaceAll(settings.get(keySource), `\`, "/"), "/")
-	host, pathInSource, _ := strings.Cut(source, "/")
-	if server := strings.Trim(settings.get(keyServer), "/"); server != "" {
-		host = server
-	}
-	dir := knownDirectory(FileServer, host, path.Join(pathInSource, settings.get(keyShare), subDir))
-	dir.Archives = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteArchive)
-	dir.Retains = dir.Known && strings.EqualFold(settings.get(keyOnDelete), onDeleteRetain)
-	return dir
 }
 
 func azureOfPV(pv *corev1.PersistentVolume) Directory {
@@ -298,10 +231,18 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	}
 	// The attribute may still have its placeholders, but the handle (group#account#share#…) names the
 	// share that DeleteVolume erases.
-	if fields := strings.SplitN(pv.Spec.CSI.VolumeHandle, "#", 4); len(fields) >= 3 && fields[2] != "" {
-		return azureShare(pv, fields[1], fields[2])
+	if account, erased := shareInHandle(pv.Spec.CSI.VolumeHandle); erased != "" {
+		return azureShare(pv, account, erased)
 	}
 	return usedDirectory(Azure, attributes.get(keyAccount), share)
+}
+
+// shareInHandle reads a handle of the form group#account#share#…. share is empty for any other form.
+func shareInHandle(handle string) (account, share string) {
+	_, rest, _ := strings.Cut(handle, "#")
+	account, rest, _ = strings.Cut(rest, "#")
+	share, _, _ = strings.Cut(rest, "#")
+	return account, share
 }
 
 // azureShare returns the share that DeleteVolume for pv erases. account is empty if pv does not name it.
@@ -364,7 +305,7 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 	if attribute == "" {
 		return Directory{}
 	}
-	if path.Clean("/"+attribute) == path.Clean("/"+pv.Spec.CSI.VolumeHandle) {
+	if normalized(attribute) == normalized(pv.Spec.CSI.VolumeHandle) {
 		d := knownDirectory(Filer, "", attribute)
 		d.Secret = deletionSecret(pv)
 		return d
@@ -373,7 +314,7 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 	// The handle isn't the path, so a provisioned volume belongs to another kind of driver, and must
 	// not cost memory here. The PV's name shows whether it was provisioned. Annotations and
 	// attributes don't, because they are often copied into a hand-written PV.
-	if claim := pv.Spec.ClaimRef; claim != nil && volume.NamedAfter(pv.Name, claim.UID) {
+	if !MayBeHandWritten(pv) {
 		return Directory{}
 	}
 	return usedDirectory(Filer, "", attribute)
@@ -389,13 +330,18 @@ func knownDirectory(kind Family, host, dirPath string) Directory {
 // usedDirectory returns a directory that a volume only uses, in the normalized form that is compared.
 // It returns the zero value if the path is empty.
 func usedDirectory(kind Family, host, dirPath string) Directory {
-	if dirPath == "" {
-		return Directory{}
-	}
-	if dirPath = path.Clean("/" + dirPath)[1:]; dirPath == "" {
+	if dirPath = normalized(dirPath); dirPath == "" {
 		return Directory{}
 	}
 	return Directory{Family: kind, Host: strings.ToLower(host), Path: dirPath}
+}
+
+// normalized resolves the dots in a path, and removes the slashes at its ends.
+func normalized(dirPath string) string {
+	if dirPath == "" {
+		return ""
+	}
+	return path.Clean("/" + dirPath)[1:]
 }
 
 // values are parameters or volume attributes.
