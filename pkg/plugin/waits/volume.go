@@ -1,6 +1,8 @@
 package waits
 
 import (
+	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -54,6 +56,8 @@ type VolumeFacts struct {
 	RetryMax time.Duration
 	// IgnoreDelays treats all delete delays as over, as external-provisioner does.
 	IgnoreDelays bool
+	// Original reports that external-provisioner serves the driver, which erases whatever is inside a volume.
+	Original bool
 	// UnseenDelay names a delete delay that may apply although the objects don't show it, or is
 	// empty.
 	UnseenDelay string
@@ -66,6 +70,12 @@ type VolumeFacts struct {
 func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
 	f.Objects.Complete = f.completeFacts
 	f.Objects.Upcoming = f.upcomingVolumes
+	if f.Original {
+		f.Objects.Inside = func(provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
+			return slices.Values([]provisioning.BackingVolume{})
+		}
+		f.Volume.Directory.ErasesExport = false
+	}
 	facts, verdict := f.Objects.Judge(f.Volume, f.Now)
 
 	w := f.waitFromVerdict(verdict, facts.Delay).notBefore(releasedAt(f.Volume.PV))
@@ -73,7 +83,36 @@ func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
 		// The time that the volume has spent in its delete delay doesn't count toward being stuck.
 		w = w.notBefore(facts.Delay.Until)
 	}
+
+	if kept := f.keptBecause(verdict); kept != nil {
+		w = w.spared(kept)
+	}
 	return w, facts, verdict
+}
+
+// spared adds that the sidecar will keep the files, and why.
+func (w Wait) spared(cause error) Wait {
+	if w.Cause == cause.Error() {
+		w.Cause = retention.SparedClause(cause)
+	} else {
+		w.Cause += "; " + retention.SparedClause(cause)
+	}
+	w.AdvisesOnData = true
+	return w
+}
+
+// keptBecause returns why the volume is kept, now or when the wait of this verdict ends. It returns nil
+// if nothing shows that.
+func (f *VolumeFacts) keptBecause(verdict deleteguard.Verdict) error {
+	switch {
+	case f.Original:
+		return nil
+	case verdict.Action == deleteguard.Keep:
+		return verdict.Cause
+	case verdict.Waits():
+		return f.Objects.KeptBecause(f.Volume, f.Now)
+	}
+	return nil
 }
 
 // waitFromVerdict translates the verdict of the guards. The first case that applies wins.

@@ -5,6 +5,7 @@ package retention
 // StorageClass rebinds, that is, gives a recreated PVC its earlier volume.
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -64,6 +65,8 @@ type Fate struct {
 	mayBeCollected bool
 	// onDelete is the driver's setting that keeps the files of a deleted volume, or empty.
 	onDelete string
+	// spared is the end of Text that says why csi-provisioner keeps the files, or empty.
+	spared string
 }
 
 // OfClass returns the fate of a new volume of the class. delayFlag is the sidecar's --delete-delay,
@@ -80,8 +83,11 @@ func OfClass(class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
 			deletedImmediately, strings.Join(temporaryOwners, ","))
 	}
 
-	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters))
-	return fate.withRebinding(class, rebind.Enabled(class))
+	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class))
+	if directory.OfRequest(class.Parameters).ErasesExport {
+		return fate.Spared(errors.New("its directory is a whole export"))
+	}
+	return fate
 }
 
 // OfVolume returns the fate of a bound volume. class may be nil, and delayFlag is as for OfClass.
@@ -172,11 +178,12 @@ func (f Fate) withRebinding(class *storagev1.StorageClass, canRebind bool) Fate 
 
 // NeedsOurs reports whether the fate depends on a feature of csi-provisioner, so that
 // external-provisioner would treat the volume differently.
-func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds }
+func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds || f.spared != "" }
 
 // UnderOriginal returns the fate with a Text that says what external-provisioner does. The other
 // fields still describe the settings.
 func (f Fate) UnderOriginal() Fate {
+	f.Text = strings.TrimSuffix(f.Text, f.spared)
 	switch {
 	case f.mayBeCollected:
 		// The risk comes from the driver, so it is the same with either sidecar.

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -69,6 +70,26 @@ func TestOfVolume(t *testing.T) {
 		next := rebind.Decide(NextClaim(provisioning.Settings{Driver: "d"}, tc.claim.Obj(), tc.pv.Obj(), tc.class))
 		if got := OfVolume(tc.pv.Obj(), tc.class, nil, next.Action == rebind.Bind).Text; !regexp.MustCompile(tc.want).MatchString(got) {
 			t.Errorf("got %q, want %q", got, tc.want)
+		}
+	}
+}
+
+func TestOnlyCSIProvisionerSparesFiles(t *testing.T) {
+	t.Parallel()
+	const spared = "csi-provisioner will keep its files, because its directory is a whole export"
+	class := fixture.Class("c").Parameters(map[string]string{"server": "nas", "subDir": "/"}).Obj()
+	fate := OfClass(class, new(time.Duration(0)))
+	if !strings.HasSuffix(fate.Text, spared) || !fate.NeedsOurs() {
+		t.Errorf("got %+v, want it to need csi-provisioner, and to end in %q", fate, spared)
+	}
+	if got := fate.UnderOriginal().Text; got != deletedImmediately {
+		t.Errorf("under external-provisioner, got %q", got)
+	}
+
+	for _, isOriginal := range []bool{false, true} {
+		held := Held{PV: fixture.PV("pv").Obj(), Original: isOriginal, KeptBecause: errors.New("its directory is a whole export")}
+		if got := held.AfterPodExit().Text; strings.HasSuffix(got, spared) == isOriginal {
+			t.Errorf("with external-provisioner %t, got %q", isOriginal, got)
 		}
 	}
 }

@@ -1,7 +1,8 @@
 package retention
 
-// The NFS and SMB drivers have a setting, onDelete, with which DeleteVolume keeps or archives the
-// files. This file adjusts the predictions for such volumes.
+// This file adjusts the predictions for volumes whose files outlive their PersistentVolume. The NFS and
+// SMB drivers keep or archive the files with their setting onDelete, and csi-provisioner doesn't call
+// DeleteVolume if that would erase the files of others.
 
 import "strings"
 
@@ -21,5 +22,21 @@ func (f Fate) withKeptFiles(onDelete string) Fate {
 	f.onDelete = onDelete
 	f.Text = strings.ReplaceAll(f.Text, deletedImmediately, "removed from Kubernetes immediately")
 	f.Text += "; once the PersistentVolume is gone, " + keptFilesClause(onDelete)
+	return f
+}
+
+// SparedClause says that csi-provisioner won't call DeleteVolume. It is no promise, because the cause
+// is usually another PersistentVolume, which may be gone by then.
+func SparedClause(cause error) string {
+	return "as things stand, csi-provisioner will keep its files, because " + cause.Error()
+}
+
+// Spared returns the fate of a volume that csi-provisioner keeps for this cause, which may be nil. The
+// Outcome stays the same here too.
+func (f Fate) Spared(cause error) Fate {
+	if cause != nil && f.Outcome != Retained {
+		f.spared = "; however, " + SparedClause(cause)
+		f.Text += f.spared
+	}
 	return f
 }

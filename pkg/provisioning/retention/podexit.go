@@ -37,6 +37,8 @@ type Held struct {
 	NotCSI bool
 	// DriverPods are the pods that are known to run the sidecar.
 	DriverPods []*corev1.Pod
+	// KeptBecause is why csi-provisioner would keep the volume instead of deleting it, or nil.
+	KeptBecause error
 }
 
 // PodExit is what happens to the data of a Terminating PVC when its pods stop.
@@ -63,6 +65,9 @@ func (h Held) AfterPodExit() PodExit {
 		// This driver keeps the files, so only the PersistentVolume is lost.
 		rewording := strings.NewReplacer("the data", "the PersistentVolume", "erased", "removed")
 		exit.Text = rewording.Replace(exit.Text) + ", but " + keptFilesClause(onDelete)
+	}
+	if h.KeptBecause != nil && !h.Original && !exit.NeedsCopy {
+		exit.Text += "; however, " + SparedClause(h.KeptBecause)
 	}
 	return exit
 }

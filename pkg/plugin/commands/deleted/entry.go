@@ -72,11 +72,15 @@ func (s *clusterState) newEntry(v *volume) entry {
 	claimDeletedAt := s.deletedAt(v.deletedClaim)
 	e.deleted = ago(cmp.Or(claimDeletedAt, e.Released), s.now)
 	e.erasedIn = e.timeLeft(s.now)
+	if deletion.keepsFiles && v.driver.runsCSIProvisioner {
+		// A countdown is still shown as one, because the reason to keep the files may be gone by its end.
+		e.erasedIn = "never"
+	}
 
 	// A terminating volume isn't released yet, so its deadline depends on when its pods stop.
 	if v.state == terminating {
 		e.Released = time.Time{}
-		e.erasedIn = v.afterPodExit().ErasedIn
+		e.erasedIn = v.afterPodExit(s.now).ErasedIn
 		if claimDeletedAt.IsZero() {
 			// The claim will be deleted with the pod of a scaled-down StatefulSet.
 			e.deleted = "not yet"

@@ -41,6 +41,8 @@ type deletionForecast struct {
 	cause string
 	// at is zero unless kind is deletionScheduled.
 	at time.Time
+	// keepsFiles reports that the deletion is due, and removes nothing but the PersistentVolume.
+	keepsFiles bool
 }
 
 // unscheduledDeletion returns a forecast without a deadline.
@@ -62,7 +64,7 @@ func (v *volume) nextDeletion(now time.Time) deletionForecast {
 	looksKept := v.state == reserved || deleteguard.Retains(v.pv)
 	switch {
 	case v.state == terminating:
-		return unscheduledDeletion(deletionTerminating, "when the pods of the PVC stop, "+v.afterPodExit().Text)
+		return unscheduledDeletion(deletionTerminating, "when the pods of the PVC stop, "+v.afterPodExit(now).Text)
 	case v.isTerminatingButIntact() && v.deletedClaim == nil && v.mayBeErasedByRival():
 		return unscheduledDeletion(unknown, "the PersistentVolume is being deleted, and "+rivalDoubt)
 	case v.isTerminatingButIntact() && v.deletedClaim == nil:
@@ -83,7 +85,20 @@ func (v *volume) nextDeletion(now time.Time) deletionForecast {
 	case v.driver.noDelayReason() != "":
 		return unscheduledDeletion(deletionDue, v.driver.noDelayReason())
 	}
-	return v.deletionBySidecar(now)
+
+	forecast := v.deletionBySidecar(now)
+	if kept := v.keptBecause(now); kept != nil && !forecast.keepsFiles {
+		forecast.cause += "; " + retention.SparedClause(kept)
+	}
+	return forecast
+}
+
+// keptBecause returns why the sidecar will keep the files when it removes the PV, or nil if it won't.
+func (v *volume) keptBecause(now time.Time) error {
+	if v.driver.notCSI || v.driver.runsExternalProvisioner {
+		return nil
+	}
+	return v.driver.objects.KeptBecause(v.driver.objects.Volume(v.pv.Name), now)
 }
 
 // deletionBySidecar asks the sidecar's own deletion guards about a released volume without Retain.
@@ -120,22 +135,27 @@ func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 	case v.mayHaveUnseenDelay():
 		return unscheduledDeletion(unknown, "it may be waiting for --delete-delay, whose value is unknown")
 	case verdict.Action != deleteguard.Delete:
-		return unscheduledDeletion(deletionDue, "only the PersistentVolume is removed: "+verdict.Cause.Error())
+		return deletionForecast{
+			kind:       deletionDue,
+			cause:      "only the PersistentVolume is removed: " + verdict.Cause.Error(),
+			keepsFiles: verdict.Action == deleteguard.Keep,
+		}
 	}
 	return unscheduledDeletion(deletionDue, "it has no delete delay, or the delay has ended")
 }
 
 // afterPodExit says what happens to the volume of a Terminating claim once its pods have stopped.
-func (v *volume) afterPodExit() retention.PodExit {
+func (v *volume) afterPodExit(now time.Time) retention.PodExit {
 	held := retention.Held{
-		PV:         v.pv,
-		Class:      v.class,
-		Settings:   v.driver.objects.Settings,
-		FlagKnown:  v.driver.isDelayFlagKnown,
-		Ours:       v.driver.runsCSIProvisioner,
-		Original:   v.driver.runsExternalProvisioner,
-		NotCSI:     v.driver.notCSI,
-		DriverPods: v.driver.pods,
+		PV:          v.pv,
+		Class:       v.class,
+		Settings:    v.driver.objects.Settings,
+		FlagKnown:   v.driver.isDelayFlagKnown,
+		Ours:        v.driver.runsCSIProvisioner,
+		Original:    v.driver.runsExternalProvisioner,
+		NotCSI:      v.driver.notCSI,
+		DriverPods:  v.driver.pods,
+		KeptBecause: v.keptBecause(now),
 	}
 	return held.AfterPodExit()
 }

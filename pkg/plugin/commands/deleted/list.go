@@ -134,6 +134,7 @@ func (s *clusterState) listNotes(volumes []*volume, driverName string) []string 
 	for _, v := range volumes {
 		notes = appendNew(notes, v.nodeLossNote(), v.sidecarNote())
 	}
+	notes = append(notes, keptNotes(volumes, s.now)...)
 	if driverName != "" && s.drivers[driverName] == nil {
 		notes = append(notes, fmt.Sprintf("No PersistentVolume belongs to driver %q.", driverName))
 	}

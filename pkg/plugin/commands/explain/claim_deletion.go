@@ -41,6 +41,7 @@ func (x *Explainer) predictDeletion(
 		fate.Text += " only if it is not older than its namespace, which is unknown (" +
 			waits.Unreadable("get namespaces", namespaceErr) + ")"
 	}
+	fate = fate.Spared(x.Reader.Objects().KeptBecause(x.Reader.VolumeOf(pv), x.clock.Now()))
 	if seen.runsExternalProvisioner {
 		fate = fate.UnderOriginal()
 	}
@@ -52,8 +53,8 @@ func (x *Explainer) predictDeletion(
 func (e *ClaimExplanation) noteEffectOfDeletion(seen *Surroundings) {
 	e.addNotef("When the PVC is deleted, its volume is %s.", e.onDeletion.Text)
 
-	// external-provisioner neither delays deletions nor rebinds volumes. So such a prediction needs
-	// a caveat unless it is known which program serves the driver.
+	// external-provisioner neither delays deletions, nor rebinds or spares volumes. So such a prediction
+	// needs a caveat unless it is known which program serves the driver.
 	isProgramKnown := seen.runsThisProgram || seen.runsExternalProvisioner
 	if e.onDeletion.NeedsOurs() && !isProgramKnown {
 		e.addNotef("Note that %s.", retention.NoPromise)

@@ -125,6 +125,7 @@ func (x *Explainer) volumeFacts(
 		Now:          x.clock.Now(),
 		RetryMax:     x.RetryMax,
 		IgnoreDelays: x.runsExternalProvisioner(),
+		Original:     x.runsExternalProvisioner(),
 		KeepsWorking: x.relatedObjects(ctx, metav1.NamespaceAll).KeepsWorking(pv),
 	}
 	facts.Objects.AttachmentsOf = x.cachedAttachments

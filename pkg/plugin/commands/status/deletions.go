@@ -28,10 +28,7 @@ func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 		return nil, 0
 	}
 
-	opts := options.New(options.Environment{}) // The defaults apply if the options can't be read.
-	if actual := d.sidecarOptions(); actual != nil {
-		opts = actual.Options
-	}
+	opts := d.optionsOrDefaults()
 	objects := d.guardObjects(opts)
 	serverVersion, _ := version.ParseGeneric(d.serverVersion) // It is nil if the version is unknown.
 
@@ -55,6 +52,14 @@ func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 		}
 	}
 	return inView, polled
+}
+
+// optionsOrDefaults returns the sidecar's options, or the defaults if those can't be read.
+func (d *driver) optionsOrDefaults() *options.Options {
+	if actual := d.sidecarOptions(); actual != nil {
+		return actual.Options
+	}
+	return options.New(options.Environment{})
 }
 
 // guardObjects returns the cluster state in the form that package deleteguard needs to decide whether one of
@@ -87,6 +92,7 @@ func (d *driver) volumeFacts(
 		RetryMax:     opts.Work.RetryMax,
 		UnseenDelay:  d.describeUnreadableDelay(pv),
 		KeepsWorking: d.onDemand.KeepsWorking(pv),
+		Original:     d.runsExternalProvisioner,
 		// An unreadable StorageClass would be mistaken for a deleted one, which gives another delay.
 		IgnoreDelays: d.runsExternalProvisioner || d.ClassesErr != nil,
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
@@ -14,6 +15,8 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 )
@@ -21,6 +24,9 @@ import (
 // podExitWarnings says what stopping the pods of the stuck Terminating PVCs does to their data.
 // PVCs with the same outcome share one warning.
 func (d *driver) podExitWarnings(terminating []waitingObject) []string {
+	// Indexing all volumes is worth it only if a PVC gets a warning.
+	objects := sync.OnceValue(func() deleteguard.Objects { return d.guardObjects(d.optionsOrDefaults()) })
+
 	claimsByOutcome := map[retention.PodExit][]waitingObject{}
 	for _, object := range terminating {
 		pvName := object.claim.Spec.VolumeName
@@ -28,7 +34,7 @@ func (d *driver) podExitWarnings(terminating []waitingObject) []string {
 		// A copy doesn't have the volume that it names, and its cause says what depends on it.
 		mayHaveVolume := pvName != "" && !waits.IsCopy(object.claim, d.pvs[pvName])
 		if object.Stuck(d.now) && mayHaveVolume && isHeldByPods {
-			outcome := d.outcomeOfPodExit(d.pvs[pvName])
+			outcome := d.outcomeOfPodExit(d.pvs[pvName], objects())
 			claimsByOutcome[outcome] = append(claimsByOutcome[outcome], object)
 		}
 	}
@@ -77,7 +83,7 @@ func (d *driver) rescueCommand(claims []waitingObject) string {
 
 // outcomeOfPodExit predicts what happens to the data of a volume once its PVC is gone. pv is nil if
 // the PersistentVolume is missing or can't be read.
-func (d *driver) outcomeOfPodExit(pv *corev1.PersistentVolume) retention.PodExit {
+func (d *driver) outcomeOfPodExit(pv *corev1.PersistentVolume, objects deleteguard.Objects) retention.PodExit {
 	sidecars := d.SidecarsOf(d.name)
 	held := retention.Held{
 		PV:           pv,
@@ -90,6 +96,8 @@ func (d *driver) outcomeOfPodExit(pv *corev1.PersistentVolume) retention.PodExit
 	}
 	if pv != nil {
 		held.Class = d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
+		v := deleteguard.VolumeOf(objects.Settings, pv, provisioning.CSIHandle(pv), held.Class, d.now)
+		held.KeptBecause = objects.KeptBecause(v, d.now)
 	}
 	return held.AfterPodExit()
 }
