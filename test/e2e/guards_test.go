@@ -137,6 +137,9 @@ func TestGuardKeepsTheVolume(t *testing.T) {
 		s.awaitVerdict(old.Name, mentioning(data.pv.Name))
 		s.wantKept(data)
 	})
+	t.Run("NotWholeExport", testWholeExportIsKept)
+	t.Run("NoVolumeInside", testParentOfACorrectedClassIsKept)
+	t.Run("NoPVLeadsInto", testVolumeOfASecondNamespaceIsKept)
 }
 
 // wantKept fails the test if the sidecar deletes the data when it has had the time to.

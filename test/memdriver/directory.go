@@ -18,6 +18,8 @@ import (
 const (
 	// directoryMark starts share#<directory>#<name>. archiveMark follows if the volume has Habits.ArchiveParameter.
 	directoryMark, archiveMark = "share#", "#archive"
+	// exportMark starts the ID with Habits.NestedDirectories.
+	exportMark = "filer#export#"
 	// accountMark starts the ID with Habits.HandleNamesAccount.
 	accountMark = "group#"
 	// accessPointMark follows the file system with Habits.HandleHidesDirectory, and precedes the digests of the directory
@@ -52,6 +54,8 @@ func (h Habits) directoryID(request *csi.CreateVolumeRequest) (string, bool) {
 	switch {
 	case directory == "":
 		return "", false
+	case h.NestedDirectories:
+		return exportMark + strings.Trim(directory, "/") + "#" + name + "#", true
 	case h.HandleIsDirectory:
 		return directory, true
 	case h.HandleNamesAccount:
@@ -89,13 +93,15 @@ func (h Habits) attributesOf(request *csi.CreateVolumeRequest) map[string]string
 	return attributes
 }
 
-// Place returns a file name for where the data of a volume is. Volumes have the same place only with
+// Place returns a relative path for where the data of a volume is. Volumes have the same place only with
 // Habits.DirectoryParameter.
 func Place(id string) string {
 	if _, digests, hidden := strings.Cut(id, accessPointMark); hidden && len(digests) > digestLength {
 		return "directory-" + digests[:digestLength]
 	}
 	switch fields := strings.Split(id, "#"); {
+	case strings.HasPrefix(id, exportMark):
+		return path.Join("export", path.Clean("/"+fields[2]))
 	case strings.HasPrefix(id, directoryMark):
 		id = strings.Join(fields[:2], "#")
 	case strings.HasPrefix(id, accountMark) && len(fields) > 3:
@@ -104,12 +110,12 @@ func Place(id string) string {
 	return url.PathEscape(id)
 }
 
-// volumesAt returns the IDs of the volumes in the place of this one, which need not exist.
+// volumesAt returns the IDs of the volumes in or below the place of this one, which need not exist.
 func (s *store) volumesAt(id string) []string {
 	var ids []string
 	place := Place(id)
 	for other := range s.volumes {
-		if Place(other) == place {
+		if strings.HasPrefix(Place(other)+"/", place+"/") {
 			ids = append(ids, other)
 		}
 	}

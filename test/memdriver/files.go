@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 var errNoContent = errors.New("memdriver: volumes have no files without Config.Dir")
@@ -41,7 +42,7 @@ func (d *Driver) filesIn(directoryOf func(content, string) string, volumeID stri
 		return nil, err
 	}
 	files := map[string]string{}
-	for _, entry := range entries {
+	for _, entry := range slices.DeleteFunc(entries, os.DirEntry.IsDir) {
 		text, err := os.ReadFile(filepath.Join(directory, entry.Name()))
 		if err != nil {
 			return nil, err

@@ -81,6 +81,9 @@ type Habits struct {
 	// DirectoryAttributes returns the parameters, such as server and share, as attributes of the volume. That of
 	// DirectoryParameter has its placeholders filled in.
 	DirectoryAttributes bool
+	// NestedDirectories makes the directories real paths in one export, so DeleteVolume also erases the volumes below its
+	// own. The ID is that of the NFS driver, filer#export#<directory>#<name>#, and "/" is the whole export.
+	NestedDirectories bool
 	// HandleIsDirectory makes the directory itself the ID, so all requests for it get the same one.
 	HandleIsDirectory bool
 	// HandleNamesAccount makes the directory a share of the account in the parameter storageAccount, or of one that the
