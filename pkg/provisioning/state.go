@@ -135,9 +135,6 @@ type Operation struct {
 	topologyCompared bool
 }
 
-// AwaitsClass reports whether the claim was last seen waiting for its missing StorageClass.
-func (op Operation) AwaitsClass() bool { return !op.classMissingSince.IsZero() }
-
 // OperationOf returns the operation of a state, and whether it has one.
 func OperationOf(s State) (Operation, bool) {
 	switch s := s.(type) {

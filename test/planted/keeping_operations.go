@@ -29,15 +29,17 @@ var keepingOperationFaults = []coreFault{
 		"RepeatAfterLostClass", only(provisioner, "TestClaimThatHasWaitedForItsClassKeepsTheVolume"),
 		openStep, "&& hasWaitedForClass", unmet,
 	},
-	{"ShortWaitForClassCounts", classAndClaim, openStep, "hasWaitedForClass :=", "$ANCHOR $ON && op.AwaitsClass() ||"},
+	{"ShortWaitForClassCounts", classAndClaim, openStep, "hasWaitedForClass :=", "$ANCHOR $ON && !op.classMissingSince.IsZero() ||"},
 	{"OrphanWaitsForClass", classAndClaim, openStep, "in.Standing != Orphaned", "($ANCHOR || $ON)"},
-	{"DeletionAfterClassUnseen", classAndClaim, provisioner + "/watch.go", "op.AwaitsClass()", unmet},
 	{"LostClassUnseen", only(provisioner, "TestWaitForAClassCountsFromItsDeletion"), provisioner + "/watch.go", "c.queueOperationsOf(old)", skipped},
 	{
 		"WaitForNodeHidesLostClass", only(provisioner, "TestWaitForAClassCountsWithoutANode"),
 		provisioner + "/node.go", "WithClass(class)", "WithClass(map[bool]*storagev1.StorageClass{false: class, true: {}}[$ON])",
 	},
-	{"ReturnedClassKeepsWait", classReturns, openStep, "(s.classMissingSince, in.classMissing", "(s.classMissingSince, (in.classMissing || $ON && s.AwaitsClass())"},
+	{
+		"ReturnedClassKeepsWait", classReturns,
+		openStep, "(s.classMissingSince, in.classMissing", "(s.classMissingSince, (in.classMissing || $ON && !s.classMissingSince.IsZero())",
+	},
 	{"ReturnedClassUnseen", classReturns, openStep, "isClassBack :=", "$ANCHOR !$ON &&"},
 	{"OtherClassCountsAsBack", only(provisioner, "TestOtherClassOfThatNameDoesNotEndTheWait"), openStep, "!in.Changed", "($ANCHOR || $ON)"},
 

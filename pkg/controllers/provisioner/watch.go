@@ -60,13 +60,12 @@ func (c *Controller) onClaimDeleted(old *corev1.PersistentVolumeClaim) {
 	c.claimQueue.Forget(old.UID)
 
 	// Queue the claim if it has a state without an operation, so that a worker drops the state. An
-	// operation notices the deletion at its next retry, so it is queued only if it waits for a node,
-	// or for its class. The length of the latter wait decides whether the request is repeated.
+	// operation notices the deletion at its next retry, so it is queued only if it waits for a node.
 	state := c.states.Get(old.UID)
 	op, hasOperation := provisioning.OperationOf(state)
 	hasOnlyState := state != nil && !hasOperation
 	waitsForNode := !op.Progress.WaitingSince.IsZero()
-	if hasOnlyState || waitsForNode || op.AwaitsClass() {
+	if hasOnlyState || waitsForNode {
 		c.claimQueue.Add(old.UID)
 	}
 }
