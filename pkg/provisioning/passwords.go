@@ -17,8 +17,8 @@ func WithoutPasswords(req *csi.CreateVolumeRequest) *csi.CreateVolumeRequest {
 	return withMountFlags(req, mountoption.WithoutPasswords)
 }
 
-// WithPasswords returns the plan with the passwords that are now in the mount options of its class. It
-// must be applied before the plan's request is repeated, or is compared with a new one.
+// WithPasswords returns the plan with the passwords that its Lease has omitted, taken from the present
+// mount options of its class. It must be applied before the request is repeated or compared.
 func (p *Plan) WithPasswords(classOptions []string) *Plan {
 	if len(classOptions) == 0 {
 		return p

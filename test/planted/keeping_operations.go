@@ -58,6 +58,10 @@ var keepingOperationFaults = []coreFault{
 		passwords, "restored.Class.MountOptions = options", skipped,
 	},
 	{
+		"KnownPasswordReplaced", only(provisioner, "TestOrphanWithoutACrashRepeatsItsOwnMountPassword"),
+		"pkg/base/mountoption/mountoption.go", "option != beginning", unmet,
+	},
+	{
 		"ExplainLacksPassword", only(provisioner, "TestExplainKnowsTheMountPasswordOfTheNextCall"),
 		"pkg/plugin/commands/explain/claim_operation.go", "recorded.Plan = recorded.Plan.WithPasswords(class.MountOptions)", skipped,
 	},

@@ -32,12 +32,15 @@ func WithoutPasswords(options []string) []string {
 	return replace(options, func(_, beginning string) string { return beginning })
 }
 
-// WithPasswords returns the options with each entry for a password replaced by the entry of current
-// that has the same beginning. Several such entries are paired in order, and one without a partner
-// stays as it is.
+// WithPasswords returns the options with each shortened entry replaced by the entry of current that
+// has the same beginning. Equal entries are paired in order, and one without a partner stays short.
+// An entry that still has its password stays too, because a driver may refuse a repeat that differs.
 func WithPasswords(options, current []string) []string {
 	var used []int
 	return replace(options, func(option, beginning string) string {
+		if option != beginning {
+			return option
+		}
 		for i, candidate := range current {
 			if strings.HasPrefix(candidate, beginning) && !slices.Contains(used, i) {
 				used = append(used, i)

@@ -41,7 +41,7 @@ func TestWithPasswords(t *testing.T) {
 	for name, tc := range map[string]struct{ options, current, want list }{
 		"the same class":   {list{"ro", "user=u,pass="}, list{"ro", "user=u,pass=a"}, list{"ro", "user=u,pass=a"}},
 		"other options":    {list{"ro", "pass="}, list{"pass=a", "rw"}, list{"ro", "pass=a"}},
-		"a new password":   {list{"pass=a"}, list{"pass=b"}, list{"pass=b"}},
+		"a whole entry":    {list{"pass=a"}, list{"pass=b"}, list{"pass=a"}},
 		"another user":     {list{"user=u,pass="}, list{"user=v,pass=a"}, list{"user=u,pass="}},
 		"another key":      {list{"password="}, list{"password2=a"}, list{"password="}},
 		"no class":         {list{"pass=a", "token="}, nil, list{"pass=a", "token="}},

@@ -81,7 +81,7 @@ func TestMountPasswordSurvivesACrash(t *testing.T) {
 		"nothing changes": {false, func(*world) {}, firstLogin},
 		"the PVC is gone": {false, func(w *world) { w.remove(w.live("c")) }, firstLogin},
 		"a new password":  {false, func(w *world) { w.recreateClass(setOptions(newLogin)) }, newLogin},
-		"both":            {false, func(w *world) { w.remove(w.live("c")); w.recreateClass(setOptions(newLogin)) }, newLogin},
+		"the PVC is gone, and the password is new": {false, func(w *world) { w.remove(w.live("c")); w.recreateClass(setOptions(newLogin)) }, newLogin},
 		"the source is gone, and the class has changed": {
 			true, func(w *world) { w.api.vanish(keyOf(w.live("src"))); w.recreateClass(corrected) }, firstLogin,
 		},
@@ -131,6 +131,20 @@ func TestMountPasswordWaitsForItsClass(t *testing.T) {
 		w.pass(time.Second)
 		w.wantMountFlags(firstLogin, newLogin)
 		w.wantMountOptions(newLogin)
+	}))
+}
+
+// A driver may answer AlreadyExists to other mount flags, and would then never reveal the volume.
+func TestOrphanWithoutACrashRepeatsItsOwnMountPassword(t *testing.T) {
+	inWorld(t, nil, withMountPassword(func(w *world) {
+		w.driver.answers(timedOut)
+		w.claim("c")
+		w.pass(0)
+		w.remove(w.live("c"))
+		w.recreateClass(setOptions(newLogin))
+		w.pass(time.Minute)
+
+		w.wantMountFlags(firstLogin, firstLogin)
 	}))
 }
 
