@@ -11,5 +11,6 @@
 //   - wiring.go has those of the wiring, and plugin.go those of the kubectl plugin.
 //   - labelfilter.go and secretcache.go have those of one flag each.
 //   - inside.go has those that erase a PV inside a volume, or keep a volume for the wrong PV.
+//   - keeping_operations.go has those that erase an unfinished volume, or reveal or lose its password.
 //   - recent.go and troubledserver.go have those that misread a troubled API server.
 package main
