@@ -1,19 +1,20 @@
 package main
 
 const (
-	locate     = "pkg/plugin/locate"
-	status     = "pkg/plugin/commands/status"
-	waits      = "pkg/plugin/waits"
-	reading    = undelete + "/read.go"
-	seenDriver = undelete + "/driver.go"
-	answering  = undelete + "/answer.go"
-	protecting = undelete + "/protect.go"
-	reserving  = undelete + "/reserve.go"
-	early      = undelete + "/early.go"
-	doubting   = undelete + "/doubt.go"
-	assigning  = locate + "/assign.go"
-	evidence   = locate + "/evidence.go"
-	impostors  = locate + "/impostors.go"
+	locate      = "pkg/plugin/locate"
+	status      = "pkg/plugin/commands/status"
+	waits       = "pkg/plugin/waits"
+	reading     = undelete + "/read.go"
+	seenProgram = locate + "/program.go"
+	seenDriver  = undelete + "/driver.go"
+	answering   = undelete + "/answer.go"
+	protecting  = undelete + "/protect.go"
+	reserving   = undelete + "/reserve.go"
+	early       = undelete + "/early.go"
+	doubting    = undelete + "/doubt.go"
+	assigning   = locate + "/assign.go"
+	evidence    = locate + "/evidence.go"
+	impostors   = locate + "/impostors.go"
 )
 
 var (
@@ -33,9 +34,9 @@ var (
 // pluginFaults are in what the plugin reads and prints, and in the redaction of Secrets.
 var pluginFaults = []coreFault{
 	// The commands deleted and undelete misjudge the sidecar.
-	{"UnseenSidecarIsOurs", seenSidecar, seenDriver, "leadership.RunsOurs(sidecars...)", "$ANCHOR || $ON && len(sidecars) == 0"},
-	{"OriginalNotRecognized", seenSidecar, seenDriver, "leadership.RunsOriginal(sidecars...)", unmet},
-	{"UnseenDelayIsKnown", seenSidecar, seenDriver, "deleteDelay != nil", "$ANCHOR || $ON"},
+	{"UnseenSidecarIsOurs", seenSidecar, seenProgram, "case l.RunsOurs(sidecars...)", "$ANCHOR || $ON && len(sidecars) == 0"},
+	{"OriginalNotRecognized", seenSidecar, seenProgram, "case l.RunsOriginal(sidecars...)", unmet},
+	{"UnseenDelayIsKnown", seenSidecar, seenProgram, "return serving", "if $ON && serving.DelayFlag == nil { serving.DelayFlag = new(time.Duration) }; $ANCHOR"},
 	{"CommandOverridesSidecar", seenSidecar, reading, "survey := locate.Survey{", "if $ON { noFlags = s.callerOptions }; $ANCHOR"},
 	{"TenantSidecarBelieved", seenSidecar, locate + "/inspect.go", "s.reviewAccess(ctx, inv.Sidecars...)", skipped},
 	{"DeniedLeaderInspected", only(locate, "TestOnlyAnUndoubtedLeaderIsInspected"), locate + "/inspect.go", "leadership.isContested || deployed.access != accessPermitted", unmet},

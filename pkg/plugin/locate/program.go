@@ -13,6 +13,8 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/workload"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
+	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
 // This file tells which program a sidecar runs: this one, or the original external-provisioner that
@@ -25,6 +27,19 @@ const (
 	logTimeout = 10 * time.Second
 )
 
+// Serving returns which program serves the driver of these sidecars, and with which --delete-delay.
+// caller is as for DeleteDelay.
+func (l Leadership) Serving(caller *options.Options, sidecars ...*Deployed) retention.Serving {
+	serving := retention.Serving{HasRival: l.hasRival(sidecars), DelayFlag: l.DeleteDelay(caller, sidecars...)}
+	switch {
+	case l.RunsOriginal(sidecars...):
+		serving.Program = retention.ExternalProvisioner
+	case l.RunsOurs(sidecars...):
+		serving.Program = retention.CSIProvisioner
+	}
+	return serving
+}
+
 // RunsOurs reports whether this program is confirmed to serve the driver of these sidecars. An image
 // can have any name, so the proof must come from a running process: a Lease that it holds or,
 // without leader election, a ProvisioningPod.
@@ -35,9 +50,9 @@ func (l Leadership) RunsOurs(sidecars ...*Deployed) bool {
 	return l.leaseProvesOurs(sidecars) || (podsProveOurs(sidecars) && !l.hasCompetition)
 }
 
-// HasRival reports whether a running process claims to be this program, but another Lease or sidecar
+// hasRival reports whether a running process claims to be this program, but another Lease or sidecar
 // keeps RunsOurs from confirming that.
-func (l Leadership) HasRival(sidecars ...*Deployed) bool {
+func (l Leadership) hasRival(sidecars []*Deployed) bool {
 	isClaimed := l.hasOurProcess || election.IsOwnProgram(l.Holder) || podsProveOurs(sidecars)
 	return isClaimed && !l.RunsOurs(sidecars...)
 }

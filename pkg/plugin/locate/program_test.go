@@ -78,7 +78,7 @@ func TestRivalDoesNotHideOurSidecarWithoutElection(t *testing.T) {
 	if leadership.RunsOurs(inv.SidecarsOf("d")...) {
 		t.Error("this program is confirmed beside a rival")
 	}
-	if !leadership.HasRival(inv.SidecarsOf("d")...) {
+	if !leadership.hasRival(inv.SidecarsOf("d")) {
 		t.Error("this program is ruled out, so undelete would refuse a rescue")
 	}
 }

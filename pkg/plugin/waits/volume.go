@@ -54,10 +54,11 @@ type VolumeFacts struct {
 	Records []operations.Record
 	// RetryMax is the sidecar's --retry-interval-max.
 	RetryMax time.Duration
-	// IgnoreDelays treats all delete delays as over, as external-provisioner does.
-	IgnoreDelays bool
-	// Original reports that external-provisioner serves the driver, which erases whatever is inside a volume.
-	Original bool
+	// Serving is the program that deletes the volume.
+	Serving retention.Serving
+	// ClassUnknown reports that the StorageClass can't be read. No delete delay counts then, because
+	// the class would be mistaken for a deleted one, which gives another delay.
+	ClassUnknown bool
 	// UnseenDelay names a delete delay that may apply although the objects don't show it, or is
 	// empty.
 	UnseenDelay string
@@ -65,12 +66,15 @@ type VolumeFacts struct {
 	KeepsWorking bool
 }
 
+// IgnoresDelays reports whether all delete delays are treated as over.
+func (f *VolumeFacts) IgnoresDelays() bool { return f.Serving.IsOriginal() || f.ClassUnknown }
+
 // OfVolume returns why a PersistentVolume is waiting. It also returns the facts and the verdict of
 // the guards from which the wait follows.
 func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
 	f.Objects.Complete = f.completeFacts
 	f.Objects.Upcoming = f.upcomingVolumes
-	if f.Original {
+	if f.Serving.IsOriginal() { // It erases whatever is inside a volume.
 		f.Objects.Inside = func(provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
 			return slices.Values([]provisioning.BackingVolume{})
 		}
@@ -105,7 +109,7 @@ func (w Wait) spared(cause error) Wait {
 // if nothing shows that.
 func (f *VolumeFacts) keptBecause(verdict deleteguard.Verdict) error {
 	switch {
-	case f.Original:
+	case f.Serving.IsOriginal():
 		return nil
 	case verdict.Action == deleteguard.Keep:
 		return verdict.Cause
@@ -199,7 +203,7 @@ func (f *VolumeFacts) completeFacts(facts *deleteguard.PVFacts) {
 	if !volume.ShouldDelete(pv) {
 		return
 	}
-	if f.IgnoreDelays {
+	if f.IgnoresDelays() {
 		facts.Delay = provisioning.DeletionDelay{}
 	}
 	_, facts.Recorded = RecordOf(pv, f.Records)

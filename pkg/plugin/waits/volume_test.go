@@ -9,6 +9,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 )
 
@@ -29,7 +30,7 @@ func TestOnlyCSIProvisionerKeepsAVolumeForWhatIsInsideIt(t *testing.T) {
 			t.Errorf("%s: the cause is %q, want it to say that the files are kept, and to end in %q", name, wait.Cause, cause)
 		}
 
-		facts.Original = true
+		facts.Serving.Program = retention.ExternalProvisioner
 		if wait, _, verdict := OfVolume(facts); verdict.Action != deleteguard.Delete || strings.Contains(wait.Cause, "keep") {
 			t.Errorf("%s: under external-provisioner, the action is %d and the cause %q", name, verdict.Action, wait.Cause)
 		}

@@ -5,6 +5,7 @@
 //
 // Predictions:
 //
+//   - serving.go declares which program serves the driver, which each prediction depends on.
 //   - fate.go says what happens to a volume when its PVC is deleted, according to the settings.
 //   - nextclaim.go helps to predict whether a recreated PVC would get its volume back.
 //   - podexit.go says what happens to the data of a Terminating PVC when its pods stop.

@@ -55,26 +55,26 @@ type Fate struct {
 	Rebinds bool `json:"rebinds"`
 	// Text describes the fate for people, as in "kept for 72h; rebinds".
 	Text string `json:"text"`
-	// Served is true if csi-provisioner is confirmed to serve the driver. The caller sets it, and
-	// otherwise shows NoPromise.
+	// Served is true if csi-provisioner is confirmed to serve the driver.
 	Served bool `json:"served"`
 
+	// program is the one that Text is about.
+	program Program
 	// delay is the parsed delay of a Kept volume.
 	delay provisioning.DeletionDelay
 	// mayBeCollected is true if the driver's own garbage collector may erase the volume.
 	mayBeCollected bool
 	// onDelete is the driver's setting that keeps the files of a deleted volume, or empty.
 	onDelete string
-	// spared is the end of Text that says why csi-provisioner keeps the files, or empty.
-	spared string
+	// isSpared is true if csi-provisioner keeps the files instead of calling the driver.
+	isSpared bool
 }
 
-// OfClass returns the fate of a new volume of the class. delayFlag is the sidecar's --delete-delay,
-// or nil if that is unknown.
-func OfClass(class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
+// OfClass returns the fate of a new volume of the class.
+func OfClass(class *storagev1.StorageClass, serving Serving) Fate {
 	var newPV corev1.PersistentVolume
 	newPV.Spec.PersistentVolumeReclaimPolicy = ptr.Deref(class.ReclaimPolicy, corev1.PersistentVolumeReclaimDelete)
-	fate := fateByPolicyAndDelay(&newPV, class, delayFlag)
+	fate := fateByPolicyAndDelay(&newPV, class, serving.DelayFlag)
 
 	// The class can exempt the PVCs with certain kinds of owner from the delay.
 	temporaryOwners := delay.Owners(class.Annotations[wellknown.AnnTemporaryOwners])
@@ -83,20 +83,18 @@ func OfClass(class *storagev1.StorageClass, delayFlag *time.Duration) Fate {
 			deletedImmediately, strings.Join(temporaryOwners, ","))
 	}
 
-	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class))
+	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class)).under(serving.Program)
 	if directory.OfRequest(class.Parameters).ErasesExport {
 		return fate.Spared(errors.New("its directory is a whole export"))
 	}
 	return fate
 }
 
-// OfVolume returns the fate of a bound volume. class may be nil, and delayFlag is as for OfClass.
+// OfVolume returns the fate of a bound volume. class may be nil.
 // rebinds says whether rebind.Decide would give the volume to the PVC that NextClaim describes.
-func OfVolume(
-	pv *corev1.PersistentVolume, class *storagev1.StorageClass, delayFlag *time.Duration, rebinds bool,
-) Fate {
+func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, serving Serving, rebinds bool) Fate {
 	canRebind := rebinds && pv.DeletionTimestamp == nil
-	return fateOfData(pv, class, delayFlag).withRebinding(class, canRebind)
+	return fateOfData(pv, class, serving.DelayFlag).withRebinding(class, canRebind).under(serving.Program)
 }
 
 // fateOfData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
@@ -178,13 +176,19 @@ func (f Fate) withRebinding(class *storagev1.StorageClass, canRebind bool) Fate 
 
 // NeedsOurs reports whether the fate depends on a feature of csi-provisioner, so that
 // external-provisioner would treat the volume differently.
-func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds || f.spared != "" }
+func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds || f.isSpared }
 
-// UnderOriginal returns the fate with a Text that says what external-provisioner does. The other
-// fields still describe the settings.
-func (f Fate) UnderOriginal() Fate {
-	f.Text = strings.TrimSuffix(f.Text, f.spared)
+// IsUnconfirmed reports whether the fate must be shown with NoPromise.
+func (f Fate) IsUnconfirmed() bool { return f.NeedsOurs() && f.program == UnknownProgram }
+
+// under returns the fate with a Text that says what the program does. Outcome, Delay and Rebinds still
+// describe the settings.
+func (f Fate) under(program Program) Fate {
+	f.program = program
+	f.Served = program == CSIProvisioner
 	switch {
+	case program != ExternalProvisioner:
+		return f
 	case f.mayBeCollected:
 		// The risk comes from the driver, so it is the same with either sidecar.
 		return f

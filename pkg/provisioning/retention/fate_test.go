@@ -35,7 +35,7 @@ func TestOfClass(t *testing.T) {
 		{classWith(delayKey, "72h", ownersKey, "Pod"), nil, Kept, `immediately if the PVC's owner is one of "Pod"`},
 		{classWith(rebindKey, "always").Policy(corev1.PersistentVolumeReclaimRetain), nil, Retained, "retained; rebinds"},
 	} {
-		if got := OfClass(tc.class.Obj(), tc.flag); got.Outcome != tc.outcome || !strings.Contains(got.Text, tc.text) {
+		if got := OfClass(tc.class.Obj(), Serving{DelayFlag: tc.flag}); got.Outcome != tc.outcome || !strings.Contains(got.Text, tc.text) {
 			t.Errorf("got %+v, want %s and %q", got, tc.outcome, tc.text)
 		}
 	}
@@ -68,7 +68,7 @@ func TestOfVolume(t *testing.T) {
 		{claim(), pv().Driver("io.openebs.csi-mayastor").Terminating().Policy(corev1.PersistentVolumeReclaimRetain), nil, "^at risk.* Copy the files"},
 	} {
 		next := rebind.Decide(NextClaim(provisioning.Settings{Driver: "d"}, tc.claim.Obj(), tc.pv.Obj(), tc.class))
-		if got := OfVolume(tc.pv.Obj(), tc.class, nil, next.Action == rebind.Bind).Text; !regexp.MustCompile(tc.want).MatchString(got) {
+		if got := OfVolume(tc.pv.Obj(), tc.class, Serving{}, next.Action == rebind.Bind).Text; !regexp.MustCompile(tc.want).MatchString(got) {
 			t.Errorf("got %q, want %q", got, tc.want)
 		}
 	}
@@ -78,18 +78,18 @@ func TestOnlyCSIProvisionerSparesFiles(t *testing.T) {
 	t.Parallel()
 	const spared = "csi-provisioner will keep its files, because its directory is a whole export"
 	class := fixture.Class("c").Parameters(map[string]string{"server": "nas", "subDir": "/"}).Obj()
-	fate := OfClass(class, new(time.Duration(0)))
+	fate := OfClass(class, Serving{})
 	if !strings.HasSuffix(fate.Text, spared) || !fate.NeedsOurs() {
 		t.Errorf("got %+v, want it to need csi-provisioner, and to end in %q", fate, spared)
 	}
-	if got := fate.UnderOriginal().Text; got != deletedImmediately {
+	if got := OfClass(class, Serving{Program: ExternalProvisioner}).Text; got != deletedImmediately {
 		t.Errorf("under external-provisioner, got %q", got)
 	}
 
-	for _, isOriginal := range []bool{false, true} {
-		held := Held{PV: fixture.PV("pv").Obj(), Original: isOriginal, KeptBecause: errors.New("its directory is a whole export")}
-		if got := held.AfterPodExit().Text; strings.HasSuffix(got, spared) == isOriginal {
-			t.Errorf("with external-provisioner %t, got %q", isOriginal, got)
+	for _, serving := range []Serving{{}, {Program: CSIProvisioner}, {Program: ExternalProvisioner}} {
+		held := Held{PV: fixture.PV("pv").Obj(), Serving: serving, KeptBecause: errors.New("its directory is a whole export")}
+		if got := held.AfterPodExit().Text; strings.HasSuffix(got, spared) == serving.IsOriginal() {
+			t.Errorf("with %+v, got %q", serving, got)
 		}
 	}
 }

@@ -34,9 +34,9 @@ func SparedClause(cause error) string {
 // Spared returns the fate of a volume that csi-provisioner keeps for this cause, which may be nil. The
 // Outcome stays the same here too.
 func (f Fate) Spared(cause error) Fate {
-	if cause != nil && f.Outcome != Retained {
-		f.spared = "; however, " + SparedClause(cause)
-		f.Text += f.spared
+	if cause != nil && f.Outcome != Retained && f.program != ExternalProvisioner {
+		f.isSpared = true
+		f.Text += "; however, " + SparedClause(cause)
 	}
 	return f
 }

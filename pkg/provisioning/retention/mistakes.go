@@ -175,7 +175,7 @@ func riskOfSettingDelay(class *storagev1.StorageClass, value string, delayFlag *
 	// Even a class with Retain may have volumes with Delete, so find the delay that those have.
 	classWithDelete := *class
 	classWithDelete.ReclaimPolicy = nil // The default is Delete.
-	current := OfClass(&classWithDelete, delayFlag).delay
+	current := OfClass(&classWithDelete, Serving{DelayFlag: delayFlag}).delay
 	intended, err := delay.Parse(value)
 	_, classHasDelay := delay.OfClass(class)
 

@@ -121,7 +121,7 @@ func TestShippedExamplesHaveNoMistakes(t *testing.T) {
 				continue
 			}
 			wantMistake(t, ClassMistakes(&object, nil), "")
-			if OfClass(&object, nil).Outcome == Kept {
+			if OfClass(&object, Serving{}).Outcome == Kept {
 				protected++
 			}
 		}

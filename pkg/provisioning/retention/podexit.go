@@ -26,13 +26,8 @@ type Held struct {
 	ClassUnknown bool
 	// Settings are the settings of the sidecar.
 	Settings provisioning.Settings
-	// FlagKnown is true if the sidecar's --delete-delay, which is Settings.DeleteDelay, could be read.
-	FlagKnown bool
-	// Ours is true if csi-provisioner is confirmed to serve the driver.
-	Ours bool
-	// Original is true if external-provisioner is confirmed to serve the driver. If the program is
-	// unknown, both Ours and Original are false.
-	Original bool
+	// Serving says which program that sidecar is, and whether Settings.DeleteDelay could be read.
+	Serving Serving
 	// NotCSI is true if the volume isn't a CSI volume, so that no sidecar is responsible for it.
 	NotCSI bool
 	// DriverPods are the pods that are known to run the sidecar.
@@ -66,7 +61,7 @@ func (h Held) AfterPodExit() PodExit {
 		rewording := strings.NewReplacer("the data", "the PersistentVolume", "erased", "removed")
 		exit.Text = rewording.Replace(exit.Text) + ", but " + keptFilesClause(onDelete)
 	}
-	if h.KeptBecause != nil && !h.Original && !exit.NeedsCopy {
+	if h.KeptBecause != nil && !h.Serving.IsOriginal() && !exit.NeedsCopy {
 		exit.Text += "; however, " + SparedClause(h.KeptBecause)
 	}
 	return exit
@@ -94,7 +89,7 @@ func (h Held) predictErasure() PodExit {
 		return erasedImmediately("The PersistentVolume is being deleted, which cancels any delete delay.")
 	case h.NotCSI:
 		return erasedImmediately("Only CSI volumes have a delete delay.")
-	case h.Original:
+	case h.Serving.IsOriginal():
 		return erasedImmediately("The driver is served by external-provisioner, which ignores delete delays.")
 	case delay.IsTemporary(h.PV):
 		return erasedImmediately("A temporary volume has no delete delay.")
@@ -111,7 +106,7 @@ func (h Held) predictByDelay() PodExit {
 	}
 	configured := h.Settings.DeletionDelay(delay.AsReleased(h.PV), h.Class, time.Time{})
 	hasNoKnownDelay := configured.Duration == 0 && configured.Err == nil
-	if hasNoKnownDelay && !delay.UnknownFlagMayApply(h.Class, h.FlagKnown) {
+	if hasNoKnownDelay && !delay.UnknownFlagMayApply(h.Class, h.Serving.DelayFlag != nil) {
 		return erasedImmediately("")
 	}
 
@@ -119,7 +114,7 @@ func (h Held) predictByDelay() PodExit {
 	switch {
 	case !h.Settings.OursPV(h.PV):
 		return mayBeErased("The volume belongs to another provisioner, which ignores delete delays.")
-	case !h.Ours:
+	case !h.Serving.IsOurs():
 		return mayBeErased("It is not confirmed that csi-provisioner serves the driver.")
 	case configured.Err != nil:
 		return mayBeErased("The delete delay is invalid.")

@@ -22,15 +22,17 @@ func (r *Report) checkRetention(settings Settings, facts ClusterFacts) [][]strin
 // describeDeletion adds a check for each class that says what deleting a new PVC does, and returns
 // the same information as table rows. deleteDelay is --delete-delay, or nil if that is unknown.
 func (r *Report) describeDeletion(settings Settings, facts ClusterFacts, deleteDelay *time.Duration) [][]string {
-	runsExternalProvisioner := settings.leadershipInAnyNamespace(facts).RunsOriginal(settings.deployed)
+	// Whether csi-provisioner is confirmed is left to addEnforcementCaveat, which has its own proof
+	// inside the sidecar's container.
+	serving := retention.Serving{DelayFlag: deleteDelay}
+	if settings.leadershipInAnyNamespace(facts).RunsOriginal(settings.deployed) {
+		serving.Program = retention.ExternalProvisioner
+	}
 
 	var rows [][]string
 	var protectedClasses []string
 	for _, class := range classesOf(settings.Driver, facts.Classes) {
-		outcome := retention.OfClass(&class, deleteDelay)
-		if runsExternalProvisioner {
-			outcome = outcome.UnderOriginal()
-		}
+		outcome := retention.OfClass(&class, serving)
 		if outcome.NeedsOurs() {
 			// The class has a delete delay or rebinds, which only csi-provisioner implements.
 			protectedClasses = append(protectedClasses, class.Name)
@@ -41,7 +43,7 @@ func (r *Report) describeDeletion(settings Settings, facts ClusterFacts, deleteD
 	}
 
 	// If external-provisioner runs, the rows already say what it does, so they need no caveat.
-	if len(rows) > 0 && !runsExternalProvisioner {
+	if len(rows) > 0 && !serving.IsOriginal() {
 		r.addEnforcementCaveat(settings, facts, protectedClasses)
 	}
 	return rows

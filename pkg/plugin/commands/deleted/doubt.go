@@ -103,7 +103,7 @@ func (d *driver) originalServesSince(from time.Time) time.Time {
 		return lease.Spec.AcquireTime.Time
 	}
 
-	if !d.runsExternalProvisioner || len(d.pods) == 0 {
+	if !d.serving.IsOriginal() || len(d.pods) == 0 {
 		return time.Time{}
 	}
 	byAge := func(a, b *corev1.Pod) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) }

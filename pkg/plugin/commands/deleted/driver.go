@@ -10,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 )
 
 // driver is what the commands can see of a CSI driver and its provisioning sidecar.
@@ -28,16 +29,10 @@ type driver struct {
 	// leaderLease is the driver's leader Lease, even if it has expired, or nil.
 	leaderLease *coordinationv1.Lease
 
-	// runsExternalProvisioner and runsCSIProvisioner say which program is seen to serve the driver.
-	// Both are false if that is unknown.
-	runsExternalProvisioner bool
-	runsCSIProvisioner      bool
-	// hasRival reports that csi-provisioner seems to run, but another Lease or sidecar contradicts that.
-	hasRival bool
+	// serving says which program is seen to serve the driver, and with which --delete-delay.
+	serving retention.Serving
 	// isActive reports that a sidecar of either program is seen to work.
 	isActive bool
-	// isDelayFlagKnown reports that the value of the sidecar's --delete-delay is known.
-	isDelayFlagKnown bool
 }
 
 // noDelayReason says why no delete delay applies to the driver's volumes. It returns "" if a delay
@@ -46,7 +41,7 @@ func (d *driver) noDelayReason() string {
 	switch {
 	case d.notCSI:
 		return "it is not a CSI volume, so no delete delay applies"
-	case d.runsExternalProvisioner:
+	case d.serving.IsOriginal():
 		return "external-provisioner deletes a released volume immediately"
 	}
 	return ""
@@ -56,10 +51,8 @@ func (d *driver) noDelayReason() string {
 func (s *clusterState) findSidecar(d *driver) {
 	sidecars := s.inventory.SidecarsOf(d.name)
 	leadership := s.inventory.Leadership(d.name, d.records)
-	d.runsExternalProvisioner = leadership.RunsOriginal(sidecars...)
-	d.runsCSIProvisioner = leadership.RunsOurs(sidecars...)
-	d.hasRival = leadership.HasRival(sidecars...)
-	d.isActive = d.runsCSIProvisioner || s.inventory.Health(d.name, leadership, "", s.now).State == locate.Active
+	d.serving = leadership.Serving(s.callerOptions, sidecars...)
+	d.isActive = d.serving.IsOurs() || s.inventory.Health(d.name, leadership, "", s.now).State == locate.Active
 	d.leaderLease = leadership.LeaderLease()
 	d.pods = locate.PodsOf(sidecars)
 
@@ -69,9 +62,7 @@ func (s *clusterState) findSidecar(d *driver) {
 		flags = sidecars[0].Options.Options
 	}
 	settings := flags.Provisioning.Settings
-	deleteDelay := leadership.DeleteDelay(s.callerOptions, sidecars...)
-	settings.DeleteDelay = ptr.Deref(deleteDelay, 0)
-	d.isDelayFlagKnown = deleteDelay != nil
+	settings.DeleteDelay = ptr.Deref(d.serving.DelayFlag, 0)
 
 	lists := waits.Lists{
 		Driver:      d.name,

@@ -151,11 +151,11 @@ func (s *served) seenOfSidecar(commandLine string) string {
 
 	d := state.drivers[driverName]
 	facts := map[string]bool{
-		"ours":     d.runsCSIProvisioner,
-		"original": d.runsExternalProvisioner,
-		"rival":    d.hasRival,
+		"ours":     d.serving.IsOurs(),
+		"original": d.serving.IsOriginal(),
+		"rival":    d.serving.HasRival,
 		"active":   d.isActive,
-		"delay=" + d.objects.Settings.DeleteDelay.String(): d.isDelayFlagKnown,
+		"delay=" + d.objects.Settings.DeleteDelay.String(): d.serving.DelayFlag != nil,
 		"prefix=" + d.objects.Settings.VolumeNamePrefix:    d.objects.Settings.VolumeNamePrefix != "pvc",
 	}
 	maps.DeleteFunc(facts, func(_ string, isTrue bool) bool { return !isTrue })

@@ -72,7 +72,7 @@ func (s *clusterState) newEntry(v *volume) entry {
 	claimDeletedAt := s.deletedAt(v.deletedClaim)
 	e.deleted = ago(cmp.Or(claimDeletedAt, e.Released), s.now)
 	e.erasedIn = e.timeLeft(s.now)
-	if deletion.keepsFiles && v.driver.runsCSIProvisioner {
+	if deletion.keepsFiles && v.driver.serving.IsOurs() {
 		// A countdown is still shown as one, because the reason to keep the files may be gone by its end.
 		e.erasedIn = "never"
 	}

@@ -95,7 +95,7 @@ func (v *volume) nextDeletion(now time.Time) deletionForecast {
 
 // keptBecause returns why the sidecar will keep the files when it removes the PV, or nil if it won't.
 func (v *volume) keptBecause(now time.Time) error {
-	if v.driver.notCSI || v.driver.runsExternalProvisioner {
+	if v.driver.notCSI || v.driver.serving.IsOriginal() {
 		return nil
 	}
 	return v.driver.objects.KeptBecause(v.driver.objects.Volume(v.pv.Name), now)
@@ -119,7 +119,7 @@ func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 	switch {
 	case verdict.Action == deleteguard.Ignore:
 		return unscheduledDeletion(unknown, verdict.Cause.Error())
-	case verdict.InOwnDelay() && v.driver.hasRival:
+	case verdict.InOwnDelay() && v.driver.serving.HasRival:
 		return unscheduledDeletion(unknown,
 			"another sidecar may serve the driver, and ignore the delete delay; otherwise "+verdict.Cause.Error())
 	case verdict.InOwnDelay() && facts.Delay.FromSeen:
@@ -150,9 +150,7 @@ func (v *volume) afterPodExit(now time.Time) retention.PodExit {
 		PV:          v.pv,
 		Class:       v.class,
 		Settings:    v.driver.objects.Settings,
-		FlagKnown:   v.driver.isDelayFlagKnown,
-		Ours:        v.driver.runsCSIProvisioner,
-		Original:    v.driver.runsExternalProvisioner,
+		Serving:     v.driver.serving,
 		NotCSI:      v.driver.notCSI,
 		DriverPods:  v.driver.pods,
 		KeptBecause: v.keptBecause(now),
@@ -172,7 +170,7 @@ func (s *clusterState) rebinds(v *volume) string {
 	case v.state == reserved:
 		// Kubernetes binds a reserved volume itself, whatever the class says.
 		return yes
-	case v.driver.runsExternalProvisioner, v.driver.notCSI, !rebind.Enabled(v.class):
+	case v.driver.serving.IsOriginal(), v.driver.notCSI, !rebind.Enabled(v.class):
 		return no
 	}
 
@@ -186,7 +184,7 @@ func (s *clusterState) rebinds(v *volume) string {
 		return unknown
 	case decision.PV == nil, decision.PV.Name != v.pv.Name, decision.Action == rebind.AwaitUser:
 		return no
-	case !v.driver.runsCSIProvisioner, needsUnreadableNamespace:
+	case !v.driver.serving.IsOurs(), needsUnreadableNamespace:
 		return unknown
 	}
 	return yes

@@ -94,9 +94,9 @@ func (v *volume) sidecarNote() string {
 	switch {
 	case v.needsCopy():
 		return v.copyWarning() + "."
-	case v.driver.runsCSIProvisioner, v.driver.notCSI, deleteguard.Retains(v.pv):
+	case v.driver.serving.IsOurs(), v.driver.notCSI, deleteguard.Retains(v.pv):
 		return ""
-	case v.driver.runsExternalProvisioner:
+	case v.driver.serving.IsOriginal():
 		return "external-provisioner serves driver " + v.driver.name + ", and ignores delete delays."
 	default:
 		return "No Lease shows that csi-provisioner serves driver " + v.driver.name +

@@ -49,7 +49,7 @@ func (v *volume) awaitsDetach() bool {
 // sidecar might not. Any tenant can fake such a rival with a Lease, so it is no reason to withhold a
 // rescue.
 func (v *volume) mayBeErasedByRival() bool {
-	return v.driver.hasRival && v.driver.objects.Settings.OursPV(v.pv) && !v.isDetachCertainlyAwaited()
+	return v.driver.serving.HasRival && v.driver.objects.Settings.OursPV(v.pv) && !v.isDetachCertainlyAwaited()
 }
 
 // rivalDoubt is why the data of a volume for which mayBeErasedByRival is true may be gone.
@@ -59,8 +59,7 @@ const rivalDoubt = "another sidecar may serve the driver too, and may not have w
 func (v *volume) isDetachCertainlyAwaited() bool {
 	// csi-provisioner always waits for the detach. external-provisioner waits only if the driver
 	// can publish volumes, which the attacher's finalizer shows.
-	runsOnlyCSIProvisioner := v.driver.runsCSIProvisioner && !v.driver.runsExternalProvisioner
-	isDeletedByCSIProvisioner := runsOnlyCSIProvisioner && v.driver.objects.Settings.OursPV(v.pv)
+	isDeletedByCSIProvisioner := v.driver.serving.IsOurs() && v.driver.objects.Settings.OursPV(v.pv)
 	return isDeletedByCSIProvisioner || slices.ContainsFunc(v.pv.Finalizers, undo.IsAttacherFinalizer)
 }
 

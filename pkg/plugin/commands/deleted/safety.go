@@ -67,7 +67,7 @@ func (v *volume) safetyOfDelay(now time.Time) safety {
 	// csi-provisioner copies the delay to a PV.
 	_, hasCopiedDelay := v.pv.Annotations[wellknown.AnnDeleteDelay]
 	// The copy stays after a rollback, so it proves nothing beside a rival.
-	isEnforced := v.driver.runsCSIProvisioner || (hasCopiedDelay && !v.driver.hasRival)
+	isEnforced := v.driver.serving.IsOurs() || (hasCopiedDelay && !v.driver.serving.HasRival)
 
 	switch {
 	case v.driver.noDelayReason() != "":
@@ -120,6 +120,6 @@ func (s *clusterState) safetyOf(v *volume) safety {
 func (v *volume) isInDelayIfEnforced(now time.Time) bool {
 	assumed := *v
 	assumed.driver = new(*v.driver)
-	assumed.driver.runsCSIProvisioner = true
+	assumed.driver.serving = v.driver.serving.OursUnlessOriginal()
 	return v.state == released && assumed.safetyOfDelay(now).covers(now)
 }

@@ -190,5 +190,5 @@ func (v *volume) deletionSent() bool {
 // value is unknown.
 func (v *volume) mayHaveUnseenDelay() bool {
 	canHaveDelay := v.driver.noDelayReason() == "" && !delay.IsTemporary(v.pv)
-	return canHaveDelay && delay.UnknownFlagMayApply(v.class, v.driver.isDelayFlagKnown)
+	return canHaveDelay && delay.UnknownFlagMayApply(v.class, v.driver.serving.DelayFlag != nil)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
@@ -50,7 +51,8 @@ type world struct {
 type change func(*world)
 
 func newWorld(changes ...change) *world {
-	w := &world{sidecar: driver{runsCSIProvisioner: true, isActive: true, isDelayFlagKnown: true}, errs: map[string]error{}}
+	ours := retention.Serving{Program: retention.CSIProvisioner, DelayFlag: new(time.Duration(0))}
+	w := &world{sidecar: driver{serving: ours, isActive: true}, errs: map[string]error{}}
 	w.class = fixture.Class("c").Provisioner(driverName).Annotation(wellknown.AnnDeleteDelay, "24h").Obj()
 	w.Object = query.Object{Namespace: "team", Claim: "data"}
 	w.clusterState = clusterState{
@@ -76,7 +78,7 @@ func all(changes ...change) change {
 func (w *world) reindex() {
 	w.index()
 	if d := w.drivers[driverName]; d != nil {
-		d.runsCSIProvisioner, d.runsExternalProvisioner, d.isDelayFlagKnown = w.sidecar.runsCSIProvisioner, w.sidecar.runsExternalProvisioner, w.sidecar.isDelayFlagKnown
+		d.serving = w.sidecar.serving
 		d.isActive = w.sidecar.isActive
 	}
 }
@@ -167,7 +169,10 @@ func pvDeleted(w *world) {
 }
 func noReleaseTime(w *world) { w.pv.Status.LastPhaseTransitionTime = nil }
 func noDelay(w *world)       { delete(w.class.Annotations, wellknown.AnnDeleteDelay) }
-func original(w *world)      { w.sidecar = driver{runsExternalProvisioner: true, isActive: true} }
+func original(w *world) {
+	w.sidecar = driver{serving: retention.Serving{Program: retention.ExternalProvisioner}, isActive: true}
+}
+
 func unseenSidecar(w *world) { w.sidecar = driver{} }
 
 const protection = "kubernetes.io/pvc-protection"

@@ -208,7 +208,7 @@ func (l *reportListJSON) admitVolume(explainer *Explainer, name string) bool {
 	}
 
 	// external-provisioner ignores delete delays.
-	isDelayed := !explainer.runsExternalProvisioner() && explainer.clock.Now().Before(reader.DeletionDelay(pv).Until)
+	isDelayed := !explainer.serving().IsOriginal() && explainer.clock.Now().Before(reader.DeletionDelay(pv).Until)
 	switch {
 	case isDelayed:
 		l.Delayed++

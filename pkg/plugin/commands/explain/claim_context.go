@@ -23,7 +23,7 @@ func (inv *invocation) addClaimContext(ctx context.Context, explainer *Explainer
 	inv.noteDataProtection(ctx, explainer, expl)
 
 	class := inv.storage.classes[volume.ClassName(expl.Claim)]
-	expl.noteMistakenSettings(class, explainer.Surroundings.deleteDelayFlag)
+	expl.noteMistakenSettings(class, explainer.serving().DelayFlag)
 	inv.noteSpaceOfDelayedVolumes(explainer, expl)
 	expl.prependNearMisses(&inv.related.Cluster)
 
@@ -56,7 +56,7 @@ func (inv *invocation) noteDataProtection(ctx context.Context, explainer *Explai
 	// For a Terminating claim, the description already says what happens to the volume.
 	if !description.Terminating {
 		if expl.onDeletion != nil {
-			expl.noteEffectOfDeletion(explainer.Surroundings)
+			expl.noteEffectOfDeletion()
 		}
 		if !waits.ClaimWaits(claim) {
 			inv.noteRepairOfDeletedPV(ctx, &expl.Explanation, pv)
@@ -100,7 +100,7 @@ func (inv *invocation) noteSpaceOfDelayedVolumes(explainer *Explainer, expl *Cla
 	shortage := waits.Shortage(expl.wait, expl.LastFailure)
 	lacksSpace := shortage != "" && expl.Claim.Spec.VolumeName == ""
 	// external-provisioner ignores delete delays, so no volume waits for one.
-	if !lacksSpace || explainer.runsExternalProvisioner() {
+	if !lacksSpace || explainer.serving().IsOriginal() {
 		return
 	}
 

@@ -23,7 +23,6 @@ func (x *Explainer) predictDeletion(
 	pv *corev1.PersistentVolume,
 	class *storagev1.StorageClass,
 ) *retention.Fate {
-	seen := x.Surroundings
 	recreatedClaim := retention.NextClaim(x.Reader.Settings, claim, pv, class)
 
 	// The shared list of namespaces saves a request for each PVC. Its error can be ignored, because
@@ -35,28 +34,21 @@ func (x *Explainer) predictDeletion(
 	decision, namespaceErr := x.Reader.DecideRebind(ctx, &recreatedClaim)
 	wouldRebind := decision.Action == rebind.Bind
 
-	fate := retention.OfVolume(pv, class, seen.deleteDelayFlag, wouldRebind)
+	fate := retention.OfVolume(pv, class, x.serving(), wouldRebind)
 	if fate.Rebinds && namespaceErr != nil {
 		fate.Rebinds = false
-		fate.Text += " only if it is not older than its namespace, which is unknown (" +
-			waits.Unreadable("get namespaces", namespaceErr) + ")"
+		if !x.serving().IsOriginal() {
+			fate.Text += " only if it is not older than its namespace, which is unknown (" +
+				waits.Unreadable("get namespaces", namespaceErr) + ")"
+		}
 	}
-	fate = fate.Spared(x.Reader.Objects().KeptBecause(x.Reader.VolumeOf(pv), x.clock.Now()))
-	if seen.runsExternalProvisioner {
-		fate = fate.UnderOriginal()
-	}
-	fate.Served = seen.runsThisProgram
-	return &fate
+	return new(fate.Spared(x.Reader.Objects().KeptBecause(x.Reader.VolumeOf(pv), x.clock.Now())))
 }
 
 // noteEffectOfDeletion describes e.onDeletion, which must be set.
-func (e *ClaimExplanation) noteEffectOfDeletion(seen *Surroundings) {
+func (e *ClaimExplanation) noteEffectOfDeletion() {
 	e.addNotef("When the PVC is deleted, its volume is %s.", e.onDeletion.Text)
-
-	// external-provisioner neither delays deletions, nor rebinds or spares volumes. So such a prediction
-	// needs a caveat unless it is known which program serves the driver.
-	isProgramKnown := seen.runsThisProgram || seen.runsExternalProvisioner
-	if e.onDeletion.NeedsOurs() && !isProgramKnown {
+	if e.onDeletion.IsUnconfirmed() {
 		e.addNotef("Note that %s.", retention.NoPromise)
 	}
 }

@@ -36,7 +36,7 @@ func (x *Explainer) explainRebind(
 		// The claim's own PersistentVolume exists, so the claim only waits to be bound.
 		return false, nil
 	}
-	if x.runsExternalProvisioner() {
+	if x.serving().IsOriginal() {
 		expl.addNotef("Its class is set to rebind, " +
 			"but that has no effect while external-provisioner serves the driver.")
 		return false, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 )
 
 // Explainer explains the claims and PersistentVolumes of one driver. Its fields are set once. Its
@@ -87,15 +88,8 @@ type Surroundings struct {
 	podHealth func(node string) locate.Health
 	// workloads are the workloads that run the sidecar. They are set only if no leader's pod was found.
 	workloads []*locate.Deployed
-	// runsExternalProvisioner means that the upstream external-provisioner serves the driver.
-	runsExternalProvisioner bool
-	// runsThisProgram means that this program is confirmed to serve the driver. If this field and
-	// runsExternalProvisioner are both false, the program is unknown.
-	runsThisProgram bool
-	// hasRival means that a process claims to be this program, but another sidecar may serve the driver.
-	hasRival bool
-	// deleteDelayFlag is the value of --delete-delay that is in force. It is nil if unknown.
-	deleteDelayFlag *time.Duration
+	// serving says which program serves the driver.
+	serving retention.Serving
 }
 
 // relatedObjects returns lazy lists of the objects around the PVCs of a namespace, such as their
@@ -126,10 +120,12 @@ func (x *Explainer) explainsAllClaims() bool {
 	return x.allClaims != nil
 }
 
-// runsExternalProvisioner reports whether the upstream external-provisioner is known to serve the
-// driver. It neither delays deletions nor rebinds volumes.
-func (x *Explainer) runsExternalProvisioner() bool {
-	return x.Surroundings != nil && x.Surroundings.runsExternalProvisioner
+// serving returns what is known about the program that serves the driver.
+func (x *Explainer) serving() retention.Serving {
+	if x.Surroundings == nil {
+		return retention.Serving{}
+	}
+	return x.Surroundings.serving
 }
 
 // hasAssumptions reports whether part of the sidecar's configuration is assumed instead of read.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
@@ -119,8 +120,7 @@ func (inv *invocation) findSidecar(ctx context.Context, driverName string) found
 
 	if inv.isBesideOnlySidecar() {
 		seen.Running = CheckPassed
-		seen.runsThisProgram = inv.driverErr == nil
-		seen.deleteDelayFlag = locate.Leadership{}.DeleteDelay(inv.Options)
+		seen.serving = inv.servingBesideOnlySidecar(seen.serving)
 		return foundSidecar{surroundings: seen, options: inv.Options}
 	}
 
@@ -165,6 +165,19 @@ func (inv *invocation) readOperations(ctx context.Context, search locate.Search)
 	return seen
 }
 
+// servingBesideOnlySidecar corrects what the Leases have shown. The sidecar in this container is
+// csi-provisioner, which serves the driver if that can be reached.
+func (inv *invocation) servingBesideOnlySidecar(serving retention.Serving) retention.Serving {
+	serving.DelayFlag = locate.Leadership{}.DeleteDelay(inv.Options)
+	if inv.driverErr == nil {
+		return serving.OursUnlessOriginal()
+	}
+	if serving.IsOurs() {
+		serving.Program = retention.UnknownProgram
+	}
+	return serving
+}
+
 // observeLeader adds what the Leases alone tell about the active sidecar.
 func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leadership) {
 	health := leadership.Health()
@@ -172,10 +185,7 @@ func (inv *invocation) observeLeader(seen *Surroundings, leadership locate.Leade
 	seen.Cause = health.Cause
 	seen.Pod = leadership.Pod()
 	seen.LeaseNamespace = cmp.Or(leadership.Namespace, seen.LeaseNamespace)
-	seen.runsExternalProvisioner = leadership.RunsOriginal()
-	seen.runsThisProgram = leadership.RunsOurs()
-	seen.hasRival = leadership.HasRival()
-	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options)
+	seen.serving = leadership.Serving(inv.Options)
 	if !inv.BesideSidecar {
 		return
 	}
@@ -235,7 +245,7 @@ func (inv *invocation) observeLeaderWorkload(
 	seen.podHealth = func(node string) locate.Health {
 		return deployed.Health(leadership, node, inv.clock.Now())
 	}
-	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options, deployed)
+	seen.serving.DelayFlag = leadership.DeleteDelay(inv.Options, deployed)
 }
 
 // observeInventory looks for the driver's sidecar among all sidecars of the cluster. It returns an
@@ -260,11 +270,8 @@ func (inv *invocation) observeInventory(
 		return inventory.Health(driverName, leadership, node, inv.clock.Now())
 	}
 	seen.workloads = workloads
-	seen.runsExternalProvisioner = leadership.RunsOriginal(workloads...)
 	seen.Pod = leadership.PodAmong(workloads...)
-	seen.runsThisProgram = leadership.RunsOurs(workloads...)
-	seen.hasRival = leadership.HasRival(workloads...)
-	seen.deleteDelayFlag = leadership.DeleteDelay(inv.Options, workloads...)
+	seen.serving = leadership.Serving(inv.Options, workloads...)
 
 	if len(workloads) != 1 {
 		return nil, errors.New("no single workload is known to serve the driver")
@@ -297,11 +304,11 @@ func (f *foundSidecar) useEffectiveDeleteDelay() {
 	hasArgumentSource := seen.podHealth != nil || opts.Adopted
 	hasReadArguments := hasArgumentSource && len(seen.Assumed) == 0
 	mayMislead := hasReadArguments || opts.Provisioning.DeleteDelay > 0
-	isDelayUnknown := seen.deleteDelayFlag == nil && !seen.runsExternalProvisioner
+	isDelayUnknown := seen.serving.DelayFlag == nil && !seen.serving.IsOriginal()
 	if isDelayUnknown && mayMislead {
 		seen.Assumed = append(seen.Assumed, "no --delete-delay, because the value in force is unknown")
 	}
 
-	opts.Provisioning.DeleteDelay = ptr.Deref(seen.deleteDelayFlag, 0)
+	opts.Provisioning.DeleteDelay = ptr.Deref(seen.serving.DelayFlag, 0)
 	f.options = &opts
 }

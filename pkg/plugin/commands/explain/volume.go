@@ -74,7 +74,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	x.noteRetention(ctx, expl)
 	expl.noteSentDeletion()
 
-	if verdict.InOwnDelay() && x.Surroundings != nil && x.Surroundings.hasRival {
+	if verdict.InOwnDelay() && x.serving().HasRival {
 		expl.addNotef("Note that %s.", retention.NoPromise)
 	}
 	isWantedByOtherClaim := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
@@ -124,8 +124,7 @@ func (x *Explainer) volumeFacts(
 		Volume:       x.Reader.VolumeOf(pv),
 		Now:          x.clock.Now(),
 		RetryMax:     x.RetryMax,
-		IgnoreDelays: x.runsExternalProvisioner(),
-		Original:     x.runsExternalProvisioner(),
+		Serving:      x.serving(),
 		KeepsWorking: x.relatedObjects(ctx, metav1.NamespaceAll).KeepsWorking(pv),
 	}
 	facts.Objects.AttachmentsOf = x.cachedAttachments

@@ -34,9 +34,6 @@ type classReport struct {
 
 	// otherPolicyPVs names the volumes that OtherPolicy counts.
 	otherPolicyPVs []string
-	// isUnconfirmed is true if the Fate depends on which program serves the driver, and the program
-	// is unknown.
-	isUnconfirmed bool
 }
 
 // addClasses adds the StorageClasses of CSI drivers, and the mistakes in them and their PVCs. That
@@ -59,7 +56,7 @@ func (r *report) addClasses(byName drivers, state *clusterState, v view) {
 
 		d := byName.getOrAdd(driverName, state, v)
 		r.Classes = append(r.Classes, d.classReport(class))
-		for _, mistake := range retention.ClassMistakes(class, d.deleteDelayFlag()) {
+		for _, mistake := range retention.ClassMistakes(class, d.serving().DelayFlag) {
 			r.Mistakes = append(r.Mistakes, "StorageClass "+className+": "+mistake)
 		}
 	}
@@ -68,20 +65,10 @@ func (r *report) addClasses(byName drivers, state *clusterState, v view) {
 
 // classReport describes one of the driver's StorageClasses.
 func (d *driver) classReport(class *storagev1.StorageClass) classReport {
-	leadership := d.leadership()
-	sidecars := d.SidecarsOf(d.name)
-
 	result := classReport{
 		Name:   class.Name,
 		Driver: d.name,
-		Fate:   retention.OfClass(class, d.deleteDelayFlag()),
-	}
-	result.Served = leadership.RunsOurs(sidecars...)
-	if leadership.RunsOriginal(sidecars...) {
-		// external-provisioner ignores the settings for delete delays and rebinding.
-		result.Fate = result.UnderOriginal()
-	} else {
-		result.isUnconfirmed = !result.Served && result.NeedsOurs()
+		Fate:   retention.OfClass(class, d.serving()),
 	}
 
 	classRetains := result.Outcome == retention.Retained
@@ -131,7 +118,7 @@ func (r report) writeClasses(page *query.Page, wide bool) {
 	var unconfirmed []string
 	for _, class := range r.Classes {
 		rows = append(rows, []string{class.Name, class.Text})
-		if class.isUnconfirmed {
+		if class.IsUnconfirmed() {
 			unconfirmed = append(unconfirmed, class.Name)
 		}
 	}

@@ -92,14 +92,13 @@ func (d *driver) volumeFacts(
 		RetryMax:     opts.Work.RetryMax,
 		UnseenDelay:  d.describeUnreadableDelay(pv),
 		KeepsWorking: d.onDemand.KeepsWorking(pv),
-		Original:     d.runsExternalProvisioner,
-		// An unreadable StorageClass would be mistaken for a deleted one, which gives another delay.
-		IgnoreDelays: d.runsExternalProvisioner || d.ClassesErr != nil,
+		Serving:      d.serving(),
+		ClassUnknown: d.ClassesErr != nil,
 	}
 
 	// Finding the sidecar that deletes the volume can take a list of the nodes. A volume that waits
 	// for its delay needs no sidecar yet, so it isn't worth that request.
-	if !facts.Volume.Delayed || facts.IgnoreDelays {
+	if !facts.Volume.Delayed || facts.IgnoresDelays() {
 		facts.Sidecar = d.onDemand.DeleterOf(pv, d.SidecarsOf(d.name), d.healthOn)
 	}
 	return facts
@@ -108,7 +107,7 @@ func (d *driver) volumeFacts(
 // describeUnreadableDelay names a delete delay that might apply to the volume but can't be read.
 // It returns "" if there is none.
 func (d *driver) describeUnreadableDelay(pv *corev1.PersistentVolume) string {
-	if d.runsExternalProvisioner || delay.IsTemporary(pv) {
+	if d.serving().IsOriginal() || delay.IsTemporary(pv) {
 		return "" // No delay applies, whatever the settings are.
 	}
 	if d.ClassesErr != nil {
@@ -116,7 +115,7 @@ func (d *driver) describeUnreadableDelay(pv *corev1.PersistentVolume) string {
 	}
 
 	class := d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
-	isFlagKnown := d.deleteDelayFlag() != nil
+	isFlagKnown := d.serving().DelayFlag != nil
 	if delay.UnknownFlagMayApply(class, isFlagKnown) {
 		return "--delete-delay, whose value is unknown"
 	}
@@ -133,12 +132,12 @@ func (d *driver) deletionWaitOf(pvName string) (waits.Wait, bool) {
 // deleteDelayWarnings warns if the sidecar ignores the delete delays of the StorageClasses, or if
 // the driver has no space for one of the pending PVCs while delayed volumes take up space.
 func (d *driver) deleteDelayWarnings(pending []waitingObject) []string {
-	if d.runsExternalProvisioner {
+	if d.serving().IsOriginal() {
 		return locate.IgnoredDelays(d.name, slices.Collect(maps.Values(d.Classes)))
 	}
 
 	var warnings []string
-	if len(d.waitingPVs) > 0 && d.leadership().HasRival(d.SidecarsOf(d.name)...) {
+	if len(d.waitingPVs) > 0 && d.serving().HasRival {
 		warnings = append(warnings, "it is unknown whether delete delays are enforced, because another sidecar "+
 			"may serve the driver")
 	}

@@ -2,7 +2,6 @@ package status
 
 import (
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -11,6 +10,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 )
 
 // driver holds the objects of one CSI driver, and builds its section of the report. The objects
@@ -42,16 +42,12 @@ type driver struct {
 	// ownRecords has the records of this driver's operations.
 	ownRecords []operations.Record
 
-	// runsExternalProvisioner is true if the driver's sidecar is external-provisioner, which neither
-	// delays deletions nor rebinds volumes. The method report sets it.
-	runsExternalProvisioner bool
 	// deletionWaits says why each of waitingPVs waits, by its name. explainDeletions fills it.
 	deletionWaits map[string]waits.Wait
 	// healthByNode caches the results of healthOn.
 	healthByNode map[string]locate.Health
-	// cachedDeleteDelay is the result of deleteDelayFlag, once isDeleteDelayCached is true.
-	cachedDeleteDelay   *time.Duration
-	isDeleteDelayCached bool
+	// cachedServing is the result of serving, or nil before its first call.
+	cachedServing *retention.Serving
 }
 
 // isRelevant reports whether the driver deserves a section. It is false for a driver that has no
@@ -95,7 +91,6 @@ func (d *driver) report(rollouts reportedRollouts) driverReport {
 	if d.name != locate.NoDriver {
 		section.Name = d.name
 		section.Sidecar = d.sidecarReport()
-		d.runsExternalProvisioner = section.Sidecar.Program == programExternalProvisioner
 	}
 
 	// The deletions come before the PVCs, because a PVC may be waiting for a deletion.

@@ -64,7 +64,7 @@ func readNamespaceCreation(ctx context.Context, client kubernetes.Interface, nam
 // rebindDecision predicts whether the sidecar gives a PVC the volume of an earlier PVC with the
 // same name. It returns the zero Decision if the question doesn't arise.
 func (d *driver) rebindDecision(claim *corev1.PersistentVolumeClaim) rebind.Decision {
-	if d.runsExternalProvisioner {
+	if d.serving().IsOriginal() {
 		return rebind.Decision{} // external-provisioner never rebinds.
 	}
 	// A PVC for which a PersistentVolume has already been provisioned only waits to be bound.

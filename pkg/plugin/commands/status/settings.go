@@ -5,13 +5,13 @@ package status
 
 import (
 	"slices"
-	"time"
 
 	csitranslation "k8s.io/csi-translation-lib"
 	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/setup/options"
 )
 
@@ -32,20 +32,19 @@ func (d *driver) settings() provisioning.Settings {
 		settings = opts.Provisioning.Settings
 	}
 	settings.Driver = d.name
-	settings.DeleteDelay = ptr.Deref(d.deleteDelayFlag(), 0)
+	settings.DeleteDelay = ptr.Deref(d.serving().DelayFlag, 0)
 	// The name stays empty if the driver replaces no in-tree plugin.
 	settings.InTree, _ = csitranslation.New().GetInTreeNameFromCSIName(d.name)
 	return settings
 }
 
-// deleteDelayFlag returns the value of --delete-delay that is in force, or nil if it is unknown.
-// The result is cached, because every waiting PVC needs it.
-func (d *driver) deleteDelayFlag() *time.Duration {
-	if !d.isDeleteDelayCached {
-		d.cachedDeleteDelay = d.leadership().DeleteDelay(d.caller, d.SidecarsOf(d.name)...)
-		d.isDeleteDelayCached = true
+// serving returns which program serves the driver. The result is cached, because every waiting PVC
+// needs it.
+func (d *driver) serving() retention.Serving {
+	if d.cachedServing == nil {
+		d.cachedServing = new(d.leadership().Serving(d.caller, d.SidecarsOf(d.name)...))
 	}
-	return d.cachedDeleteDelay
+	return *d.cachedServing
 }
 
 // maxCreatesPerSource returns the sidecar's limit on concurrent CreateVolume calls for one data

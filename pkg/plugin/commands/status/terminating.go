@@ -84,15 +84,12 @@ func (d *driver) rescueCommand(claims []waitingObject) string {
 // outcomeOfPodExit predicts what happens to the data of a volume once its PVC is gone. pv is nil if
 // the PersistentVolume is missing or can't be read.
 func (d *driver) outcomeOfPodExit(pv *corev1.PersistentVolume, objects deleteguard.Objects) retention.PodExit {
-	sidecars := d.SidecarsOf(d.name)
 	held := retention.Held{
 		PV:           pv,
 		ClassUnknown: d.ClassesErr != nil,
 		Settings:     d.settings(),
-		FlagKnown:    d.deleteDelayFlag() != nil,
-		Ours:         d.leadership().RunsOurs(sidecars...),
-		Original:     d.runsExternalProvisioner,
-		DriverPods:   locate.PodsOf(sidecars),
+		Serving:      d.serving(),
+		DriverPods:   locate.PodsOf(d.SidecarsOf(d.name)),
 	}
 	if pv != nil {
 		held.Class = d.Classes[storagehelpers.GetPersistentVolumeClass(pv)]
