@@ -37,16 +37,19 @@ func eventsPage(root string) (string, error) {
 		return "", err
 	}
 	folders = append(folders, filepath.Join(root, "pkg", "provisioning"))
+	shared, err := sharedConstants(root)
+	if err != nil {
+		return "", err
+	}
+
 	var events []event
 	for _, folder := range folders {
 		files, err := parseFolder(folder)
 		if err != nil {
 			return "", err
 		}
-		known := map[string]string{}
-		for _, c := range constantsOf(files) {
-			known[c.name] = c.value
-		}
+		known := maps.Clone(shared)
+		constantsWith(files, known)
 		for _, file := range files {
 			found, err := eventsOf(file, known)
 			if err != nil {
@@ -56,7 +59,7 @@ func eventsPage(root string) (string, error) {
 		}
 	}
 
-	meanings, err := warningMeanings(root)
+	meanings, err := warningMeanings(root, shared)
 	if err != nil {
 		return "", err
 	}
@@ -68,6 +71,22 @@ func eventsPage(root string) (string, error) {
 	return "# Events\n\n" + generated +
 		"Reasons are API. `…` stands for a variable part; alone, it is the text of an error, for example of the driver.\n\n" +
 		"| Reason | Type | Meaning | Messages begin with |\n|---|---|---|---|\n" + rows, err
+}
+
+// sharedConstants returns the reasons and phrases that the sidecar shares with the plugin, by their
+// qualified names.
+func sharedConstants(root string) (map[string]string, error) {
+	shared := map[string]string{}
+	for _, pkg := range []string{"wellknown", "hint"} {
+		files, err := parseFolder(filepath.Join(root, "pkg", "base", pkg))
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range constantsOf(files) {
+			shared[pkg+"."+c.name] = c.value
+		}
+	}
+	return shared, nil
 }
 
 // firstClause matches enough of a message to recognize it. The rest is its cause and the way out.

@@ -127,8 +127,8 @@ func stringOf(expr ast.Expr, known map[string]string) (string, bool) {
 		}
 		text, err := strconv.Unquote(e.Value)
 		return text, err == nil
-	case *ast.Ident:
-		text, ok := known[e.Name]
+	case *ast.Ident, *ast.SelectorExpr:
+		text, ok := known[types.ExprString(e)]
 		return text, ok
 	case *ast.BinaryExpr:
 		left, leftOK := stringOf(e.X, known)

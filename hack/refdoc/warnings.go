@@ -14,7 +14,8 @@ import (
 const warningsFile = "pkg/plugin/waits/sidecarwarnings.go"
 
 // warningMeanings returns the comment of each row in the table of Warnings, keyed by reason and type.
-func warningMeanings(root string) (map[string]string, error) {
+// known has the values of the constants that name the reasons.
+func warningMeanings(root string, known map[string]string) (map[string]string, error) {
 	files := token.NewFileSet()
 	file, err := parser.ParseFile(files, filepath.Join(root, warningsFile), nil, parser.ParseComments)
 	if err != nil {
@@ -28,9 +29,9 @@ func warningMeanings(root string) (map[string]string, error) {
 		if !isRow {
 			continue
 		}
-		reason, isText := stringOf(row.Key, nil)
+		reason, isText := stringOf(row.Key, known)
 		if !isText || len(comments[row]) != 1 {
-			return nil, fmt.Errorf("%s: a row needs a reason in quotes, and one comment above it", files.Position(row.Pos()))
+			return nil, fmt.Errorf("%s: a row needs a reason of package wellknown, and one comment above it", files.Position(row.Pos()))
 		}
 		meanings[reason+" Warning"] = strings.Join(strings.Fields(comments[row][0].Text()), " ")
 	}

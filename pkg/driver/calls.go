@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 )
 
@@ -170,7 +171,7 @@ func call[Q, R any](ctx context.Context, progress *exchange, limit timeout, rpc 
 
 	// Suggest a flag only if the call's own timeout has expired, and not the caller's deadline.
 	if status.Code(err) == codes.DeadlineExceeded && expired(callCtx) && !expired(ctx) {
-		err = fmt.Errorf("%w (no response within %s; if the driver needs longer, raise %s)",
+		err = fmt.Errorf("%w (no response within %s; "+hint.RaiseTimeout+"%s)",
 			err, limit.duration, limit.flags)
 	}
 	return resp, err

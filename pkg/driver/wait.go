@@ -51,7 +51,7 @@ func (w *waitReporter) report(ctx context.Context, reason error) {
 	w.mu.Unlock()
 	w.logLimit.Do(func() {
 		klog.FromContext(ctx).Info("Waiting for the CSI driver",
-			"address", w.address, "waited", w.waited(), "reason", reason.Error(), "hint", hint(reason))
+			"address", w.address, "waited", w.waited(), "reason", reason.Error(), "hint", adviceFor(reason))
 	})
 }
 
@@ -76,11 +76,11 @@ func (w *waitReporter) latestReason() error {
 	if w.lastReason == nil {
 		return nil
 	}
-	return fmt.Errorf("%w (%s)", w.lastReason, hint(w.lastReason))
+	return fmt.Errorf("%w (%s)", w.lastReason, adviceFor(w.lastReason))
 }
 
-// hint returns what an operator should check.
-func hint(reason error) string {
+// adviceFor returns what an operator should check.
+func adviceFor(reason error) string {
 	switch {
 	case errors.Is(reason, fs.ErrNotExist):
 		return "the driver container must create this socket, in a volume that both containers mount"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -36,7 +37,7 @@ func checkSourceAllowed(facts PlanFacts, _ Settings, _ *Plan) error {
 			return failed("read ReferenceGrants in namespace %q: %w", facts.Source.Namespace, facts.GrantErr)
 		}
 		if !facts.Granted {
-			return failed("%s %s/%s is not granted to PVC %s/%s by any ReferenceGrant in namespace %q",
+			return failed("%s %s/%s is not granted to PVC %s/%s "+hint.NotGranted+" in namespace %q",
 				facts.Source.KindName, facts.Source.Namespace, facts.Source.Name,
 				facts.Claim.Namespace, facts.Claim.Name, facts.Source.Namespace)
 		}
@@ -79,7 +80,7 @@ func checkCapabilities(facts PlanFacts, settings Settings, plan *Plan) error {
 		{"MODIFY_VOLUME", plan.VACName != "", settings.Capabilities.Modify},
 	} {
 		if capability.needed && !capability.exists {
-			return failed("driver %s lacks the capability %s", settings.Driver, capability.name)
+			return failed("driver %s "+hint.LacksCapability+" %s", settings.Driver, capability.name)
 		}
 	}
 	return nil
@@ -88,7 +89,7 @@ func checkCapabilities(facts PlanFacts, settings Settings, plan *Plan) error {
 func checkSelector(facts PlanFacts, _ Settings, _ *Plan) error {
 	if facts.Claim.Spec.Selector != nil {
 		return failed(
-			"claim selector is not supported by dynamic provisioning: unless a restore tool has set spec.selector, " +
+			hint.SelectorUnsupported + " by dynamic provisioning: unless a restore tool has set spec.selector, " +
 				"remove it or bind to an existing PersistentVolume")
 	}
 	return nil
@@ -202,7 +203,7 @@ func setTopology(facts PlanFacts, settings Settings, plan *Plan) error {
 			}
 		}
 		return WithReason(reason,
-			outcome.With(result, fmt.Errorf("error generating accessibility requirements: %w", facts.RequirementErr)))
+			outcome.With(result, fmt.Errorf(hint.TopologyError+"%w", facts.RequirementErr)))
 	}
 
 	plan.Request.AccessibilityRequirements = facts.Requirement

@@ -130,7 +130,7 @@ func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 	case protected:
 		return Event{
 			Type:   corev1.EventTypeNormal,
-			Reason: "VolumeDelete",
+			Reason: wellknown.EventVolumeDelete,
 			Message: fmt.Sprintf(
 				"Delete delay: %s. Deleting the PersistentVolume ends the wait and deletes the volume with its data. To get the data back, run: %s",
 				d, undelete),
@@ -138,7 +138,7 @@ func EventDelayed(pvName string, d DeletionDelay, protected bool) Event {
 	}
 	return Event{
 		Type:   corev1.EventTypeNormal,
-		Reason: "VolumeDelete",
+		Reason: wellknown.EventVolumeDelete,
 		Message: fmt.Sprintf(
 			"Delete delay: %s. Deleting the PersistentVolume would keep the volume, because the finalizer cannot be added. "+
 				"To get the data back, run: %s", d, undelete),

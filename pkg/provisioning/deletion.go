@@ -12,6 +12,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
@@ -123,9 +124,9 @@ func checkAccessible(facts DeletionFacts, _ Settings, _ Translator, deletion *De
 func checkDeletionCapabilities(_ DeletionFacts, s Settings, _ Translator, _ *Deletion) error {
 	switch {
 	case !s.Capabilities.ControllerService:
-		return fmt.Errorf("driver %s lacks the capability CONTROLLER_SERVICE", s.Driver)
+		return fmt.Errorf("driver %s "+hint.LacksCapability+" CONTROLLER_SERVICE", s.Driver)
 	case !s.Capabilities.CreateDeleteVolume:
-		return fmt.Errorf("driver %s lacks the capability CREATE_DELETE_VOLUME", s.Driver)
+		return fmt.Errorf("driver %s "+hint.LacksCapability+" CREATE_DELETE_VOLUME", s.Driver)
 	}
 	return nil
 }
@@ -204,5 +205,5 @@ func (s Settings) isPopulatorHelper(claim *corev1.PersistentVolumeClaim, pv *cor
 
 // EventDeletionWaits returns the event for a deletion that has to wait, although nothing is wrong.
 func EventDeletionWaits(cause error) Event {
-	return Event{Type: corev1.EventTypeNormal, Reason: "VolumeDelete", Message: cause.Error()}
+	return Event{Type: corev1.EventTypeNormal, Reason: wellknown.EventVolumeDelete, Message: cause.Error()}
 }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
@@ -36,7 +37,7 @@ type Event struct {
 func EventProvisioning(claim *corev1.PersistentVolumeClaim) Event {
 	return Event{
 		Type:          corev1.EventTypeNormal,
-		Reason:        "Provisioning",
+		Reason:        wellknown.EventProvisioning,
 		BeginsAttempt: true,
 		Message:       fmt.Sprintf("External provisioner is provisioning volume for claim %q", klog.KObj(claim)),
 	}
@@ -54,7 +55,7 @@ func EventInProgress(claim *corev1.PersistentVolumeClaim, elapsed time.Duration,
 	}
 	return Event{
 		Type:    corev1.EventTypeNormal,
-		Reason:  "Provisioning",
+		Reason:  wellknown.EventProvisioning,
 		Message: fmt.Sprintf("Still provisioning volume for PVC %q after %s: %s", klog.KObj(claim), elapsed, state),
 	}
 }
@@ -62,20 +63,20 @@ func EventInProgress(claim *corev1.PersistentVolumeClaim, elapsed time.Duration,
 func eventSucceeded(pvName string) Event {
 	return Event{
 		Type:    corev1.EventTypeNormal,
-		Reason:  "ProvisioningSucceeded",
+		Reason:  wellknown.EventProvisioningSucceeded,
 		Message: "Successfully provisioned volume " + pvName,
 	}
 }
 
 // EventFailed returns the Warning for a failed attempt. Its message is the unchanged error.
 func EventFailed(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "ProvisioningFailed", Message: err.Error()}
+	return Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventProvisioningFailed, Message: err.Error()}
 }
 
 func eventRepeatsOutdated(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "ProvisioningFailed",
+		Reason: wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf(
 			"The selected node or its topology is gone. The driver may still be creating the volume there, so the request is repeated for at most an hour: %v",
 			err),
@@ -85,7 +86,7 @@ func eventRepeatsOutdated(err error) Event {
 func eventInfeasible(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "ProvisioningFailed",
+		Reason: wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf(
 			"The request is infeasible, retries will be delayed until the PVC, its StorageClass or what they refer to changes: %v",
 			err),
@@ -95,7 +96,7 @@ func eventInfeasible(err error) Event {
 func eventPopulator(kind, name string) Event {
 	return Event{
 		Type:            corev1.EventTypeNormal,
-		Reason:          "Provisioning",
+		Reason:          wellknown.EventProvisioning,
 		FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"Assuming an external populator will provision the volume: this provisioner does not serve data source %s %q",
@@ -106,7 +107,7 @@ func eventPopulator(kind, name string) Event {
 func eventNotSaved(pvName string, err error) Event {
 	return Event{
 		Type:    corev1.EventTypeWarning,
-		Reason:  "ProvisioningFailed",
+		Reason:  wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf("The volume is created, and PersistentVolume %s cannot be saved yet: %v", pvName, err),
 	}
 }
@@ -114,7 +115,7 @@ func eventNotSaved(pvName string, err error) Event {
 func eventBackToRejected(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "ProvisioningFailed",
+		Reason: wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf(
 			"The driver rejects the changed StorageClass for this volume, so the earlier PersistentVolume is retried. "+
 				"Allow that PersistentVolume, or recreate the PVC. The driver is not asked again until the StorageClass changes, "+
@@ -128,7 +129,7 @@ func eventBackToRejected(err error) Event {
 func EventStuck(driver, volumeName, cause string) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "ProvisioningFailed",
+		Reason: wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf(
 			"CreateVolume for %q was in flight before a restart and cannot be resumed: %s. Restore that. "+
 				"Otherwise, an administrator can look for the volume in the storage system of driver %s, and end the operation. %s",
@@ -144,7 +145,7 @@ func eventForgotten(driver, volumeName, handle string) Event {
 	}
 	return Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "OperationForgotten",
+		Reason:          wellknown.EventOperationForgotten,
 		FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"The CreateVolume operation for this PVC was ended by an administrator. Driver %s may have %s without a PersistentVolume",
@@ -167,7 +168,7 @@ func EventAPIServerAway(err error) Event {
 func EventUnprotected(err error) Event {
 	return Event{
 		Type:      corev1.EventTypeWarning,
-		Reason:    "OperationNotRecorded",
+		Reason:    wellknown.EventOperationNotRecorded,
 		Secondary: true,
 		Message: fmt.Sprintf(
 			"The CreateVolume operation is not recorded in a Lease; if this process is killed during the call, a volume may be left behind: %v",
@@ -177,12 +178,12 @@ func EventUnprotected(err error) Event {
 
 // EventDeleteFailed returns the Warning for a failed deletion. Its message is the unchanged error.
 func EventDeleteFailed(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Message: err.Error()}
+	return Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventVolumeFailedDelete, Message: err.Error()}
 }
 
 // EventNoSecret returns the Warning for a deletion that continues without its Secret.
 func EventNoSecret(err error) Event {
-	return Event{Type: corev1.EventTypeWarning, Reason: "VolumeFailedDelete", Secondary: true, Message: err.Error()}
+	return Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventVolumeFailedDelete, Secondary: true, Message: err.Error()}
 }
 
 // EventUnboundPVDeleted returns the Warning for a volume that is kept, because its PersistentVolume
@@ -190,7 +191,7 @@ func EventNoSecret(err error) Event {
 func EventUnboundPVDeleted(handle string) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "VolumeKept",
+		Reason: wellknown.EventVolumeKept,
 		Message: fmt.Sprintf(
 			"The PersistentVolume is deleted while it has no PVC, so volume %q is kept. If nobody needs its data, "+
 				"delete it in the storage system unless a PersistentVolume has it", handle),
@@ -205,7 +206,7 @@ func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) E
 	}
 	return Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "VolumeUnreachable",
+		Reason:          wellknown.EventVolumeUnreachable,
 		FromProvisioner: true,
 		Secondary:       true,
 		Message: fmt.Sprintf(
@@ -218,7 +219,7 @@ func EventUnreachable(pv *corev1.PersistentVolume, accessible []*csi.Topology) E
 func EventPVNotRemoved(err error) Event {
 	return Event{
 		Type:    corev1.EventTypeWarning,
-		Reason:  "VolumeFailedDelete",
+		Reason:  wellknown.EventVolumeFailedDelete,
 		Message: fmt.Sprintf("The volume is deleted, and the PersistentVolume cannot be removed yet: %v", err),
 	}
 }
@@ -228,7 +229,7 @@ func EventPVNotRemoved(err error) Event {
 func EventFinalizerNotRemoved(err error) Event {
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "VolumeFailedDelete",
+		Reason: wellknown.EventVolumeFailedDelete,
 		Message: fmt.Sprintf(
 			"The volume is not to be deleted, and the finalizer of the PersistentVolume cannot be removed: %v", err),
 	}

@@ -105,7 +105,7 @@ func (p *Plan) mayBeTooSmall(err error) bool {
 func EventWaitsForSourceNode(place SourcePlace, limit time.Duration) Event {
 	return Event{
 		Type:            corev1.EventTypeNormal,
-		Reason:          "WaitForSourceNode",
+		Reason:          wellknown.EventWaitForSourceNode,
 		FromProvisioner: true,
 		Message: fmt.Sprintf(
 			"Waiting for the node of the data source, which is %s. Check that the driver runs there and has the capacity. Other nodes try after %s, "+

@@ -6,6 +6,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
@@ -60,7 +61,7 @@ func (m Machine) LookFor(plan *Plan, reason ReportReason, cause string) Report {
 		Reason: sharedReasonOr(plan, reason),
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "ProvisioningFailed",
+			Reason:          wellknown.EventProvisioningFailed,
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
 				"Driver %s may have a volume %q without a PersistentVolume. %s. Its operation has ended: %s",
@@ -115,7 +116,7 @@ func (m Machine) reportReplaced(plan *Plan) Report {
 		Reason: ReportReplaced,
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "ProvisioningFailed",
+			Reason:          wellknown.EventProvisioningFailed,
 			Secondary:       true,
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
@@ -133,7 +134,7 @@ func (m Machine) reportSavedWithRetain(plan *Plan, handle string, cause error) R
 		Reason: ReportUnattended,
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "ProvisioningFailed",
+			Reason:          wellknown.EventProvisioningFailed,
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
 				"PersistentVolume %s of driver %s is saved with the reclaim policy Retain: %v. %s",
@@ -148,7 +149,7 @@ func (m Machine) reportRetained(plan *Plan, handle string) Report {
 		Reason: ReportRetained,
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "ProvisioningFailed",
+			Reason:          wellknown.EventProvisioningFailed,
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
 				"PersistentVolume %s of driver %s was finished after its PVC no longer needed it. It stays, because its StorageClass specifies Retain. %s",
@@ -163,7 +164,7 @@ func (m Machine) reportTooSmall(plan *Plan, cause error) Report {
 		Reason: sharedReasonOr(plan, ReportKept),
 		Event: Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "ProvisioningFailed",
+			Reason:          wellknown.EventProvisioningFailed,
 			Secondary:       true,
 			FromProvisioner: true,
 			Message: fmt.Sprintf(
@@ -197,7 +198,7 @@ func eventEarlierVolume(progress Progress, err error) Event {
 
 	return Event{
 		Type:   corev1.EventTypeWarning,
-		Reason: "ProvisioningFailed",
+		Reason: wellknown.EventProvisioningFailed,
 		Message: fmt.Sprintf(
 			"The volume exists from an earlier request, before a change of its %s. %s, or recreate the PVC: %v",
 			changed, undo, err),

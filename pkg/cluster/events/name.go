@@ -7,6 +7,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 // eventName returns the name for an Event object. Equal events get the same name, even after a
@@ -33,7 +35,7 @@ func eventName(event *corev1.Event, detail string) string {
 // last. They are high, so the events of external-provisioner and of earlier releases sort before ours.
 func sortPrefixOf(reason string) string {
 	switch {
-	case reason == reasonProvisioning:
+	case reason == wellknown.EventProvisioning:
 		return "dd"
 	case isSuccess(reason):
 		return "ff"
@@ -42,4 +44,6 @@ func sortPrefixOf(reason string) string {
 }
 
 // isSuccess reports whether an event with this reason says that a claim has got its volume.
-func isSuccess(reason string) bool { return reason == reasonSucceeded || reason == "VolumeRebound" }
+func isSuccess(reason string) bool {
+	return reason == wellknown.EventProvisioningSucceeded || reason == wellknown.EventVolumeRebound
+}

@@ -10,14 +10,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 func TestNamesSortFromTheAttemptToItsSuccess(t *testing.T) {
 	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
 		successes := map[string]string{
-			"new":                           reasonSucceeded,
+			"new":                           wellknown.EventProvisioningSucceeded,
 			"rebound":                       "VolumeRebound",
-			strings.Repeat("a.", 126) + "a": reasonSucceeded,
+			strings.Repeat("a.", 126) + "a": wellknown.EventProvisioningSucceeded,
 		}
 		for name, success := range successes {
 			claim := eventClaim(name)
@@ -48,7 +50,7 @@ func TestNamesSortFromTheAttemptToItsSuccess(t *testing.T) {
 
 func TestSuccessSortsAfterTheEventsFromBeforeAnUpgrade(t *testing.T) {
 	withEventStore(t, nil, func(t *testing.T, s *eventStore) {
-		s.recorder.Event(eventClaim("c"), corev1.EventTypeNormal, reasonSucceeded, "done")
+		s.recorder.Event(eventClaim("c"), corev1.EventTypeNormal, wellknown.EventProvisioningSucceeded, "done")
 		s.writesDuring(time.Second)
 		success := s.unexpired()["c"][0].Name
 

@@ -15,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 var (
@@ -88,7 +90,7 @@ func (s *troubledServer) recordOnPVs(count int) {
 
 func (s *troubledServer) recordOnClaim(namespace, name string) {
 	claim := &corev1.PersistentVolumeClaim{Namespace: namespace, Name: name}
-	s.writer.QuietRecorder("us").Event(claim, corev1.EventTypeNormal, reasonSucceeded, "done")
+	s.writer.QuietRecorder("us").Event(claim, corev1.EventTypeNormal, wellknown.EventProvisioningSucceeded, "done")
 }
 
 // requestsDuring lets the time pass, and returns the number of requests since its last call.

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 	"k8s.io/client-go/util/workqueue"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
@@ -77,7 +78,7 @@ func newRepeats(enqueue func(*pendingEvent) bool) *repeats {
 }
 
 // errorReasons are the reasons of the events that quote an error at each attempt.
-var errorReasons = []string{"ProvisioningFailed", "VolumeFailedDelete", "OperationNotRecorded"}
+var errorReasons = []string{wellknown.EventProvisioningFailed, wellknown.EventVolumeFailedDelete, wellknown.EventOperationNotRecorded}
 
 // groupHash returns a hash that is equal for an event and its repeats. If the event quotes an
 // error, words with digits are ignored, because many drivers add a request ID or a time. In other

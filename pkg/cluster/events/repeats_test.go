@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/client-go/util/flowcontrol"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -156,7 +157,7 @@ func TestSuccessAndFlushDropHeldRepeats(t *testing.T) {
 	withEventStore(t, withoutRepeats, func(t *testing.T, s *eventStore) {
 		s.fail(1, "backend is down")
 		s.fail(1, "backend is down")
-		s.recorder.Event(eventClaim("c0"), corev1.EventTypeNormal, reasonSucceeded, "done")
+		s.recorder.Event(eventClaim("c0"), corev1.EventTypeNormal, wellknown.EventProvisioningSucceeded, "done")
 		if writes := s.writesDuring(time.Hour); writes != 2 {
 			t.Errorf("%d writes, want the first failure and the success", writes)
 		}
@@ -231,7 +232,7 @@ func TestOneTimeWarningsInABurstAreAllWritten(t *testing.T) {
 			for pv := range warningsEach {
 				s.recorder.Eventf(claim, corev1.EventTypeWarning, "VolumeNotRebound", "pv-%d is too small", pv)
 			}
-			s.recorder.Event(claim, corev1.EventTypeNormal, reasonSucceeded, "done")
+			s.recorder.Event(claim, corev1.EventTypeNormal, wellknown.EventProvisioningSucceeded, "done")
 		}
 
 		if warnings := s.writesDuring(time.Minute) - claims; warnings != claims*warningsEach {

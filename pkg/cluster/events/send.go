@@ -16,6 +16,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
@@ -26,11 +27,6 @@ const (
 	// spamBurst and spamQPS limit the events of one object, source and type, as in client-go.
 	spamBurst = 25
 	spamQPS   = 1.0 / 300
-	// reasonSucceeded is the reason of a claim's last event. These events bypass the correlator,
-	// which would keep a kilobyte for each of them, and evict the events that do repeat.
-	reasonSucceeded = "ProvisioningSucceeded"
-	// reasonProvisioning is the reason of the event with which each attempt begins.
-	reasonProvisioning = "Provisioning"
 )
 
 // sender turns an event into requests to the API server. It may be used concurrently.
@@ -77,7 +73,9 @@ func hashed(key string) string {
 // isSpam reports whether the event is to be dropped because its object has too many. It must be
 // called before write.
 func (s sender) isSpam(ctx context.Context, pending *pendingEvent) bool {
-	if pending.event.Reason == reasonSucceeded || isIrreplaceableReport(pending.event) {
+	// The last event of a claim bypasses the correlator, which would keep a kilobyte for each of them,
+	// and evict the events that do repeat.
+	if pending.event.Reason == wellknown.EventProvisioningSucceeded || isIrreplaceableReport(pending.event) {
 		return false // These events bypass the correlator and the spam filter.
 	}
 	if pending.correlated == nil {
@@ -108,7 +106,7 @@ func (s sender) write(ctx context.Context, pending *pendingEvent) error {
 func isIrreplaceableReport(event *corev1.Event) bool {
 	// The pod also gets copies of the reports on PersistentVolumes. There can be thousands of
 	// those, so the pod's events count only if they are about provisioning.
-	isProvisioningFailureOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == "ProvisioningFailed"
+	isProvisioningFailureOnPod := event.InvolvedObject.Kind == "Pod" && event.Reason == wellknown.EventProvisioningFailed
 	if event.InvolvedObject.Kind != "Lease" && !isProvisioningFailureOnPod {
 		return false
 	}

@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/backoff"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
@@ -172,7 +173,7 @@ func (w *Writer) writeOldest(
 		// After a claim's first Provisioning event, go on to write the result of that attempt. If
 		// the claim went to the back of the queue during a mass failure, its error would wait for
 		// the Provisioning event of every other claim.
-		resultFollows := err == nil && oldest.spamExempt && oldest.event.Reason == reasonProvisioning
+		resultFollows := err == nil && oldest.spamExempt && oldest.event.Reason == wellknown.EventProvisioning
 		if !resultFollows {
 			queue.Add(key)
 			return err

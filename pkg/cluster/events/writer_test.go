@@ -25,6 +25,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/text"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 // logged returns a context with a logger, and a function that returns the log.
@@ -502,7 +503,7 @@ func TestRepeatedSuccessIsCounted(t *testing.T) {
 		return nil
 	}, func(b bubble) {
 		for range 2 {
-			b.events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, reasonSucceeded, "done")
+			b.events.QuietRecorder("us").Event(eventClaim("c"), corev1.EventTypeNormal, wellknown.EventProvisioningSucceeded, "done")
 		}
 		b.flush()
 		if got, want := strings.Join(b.w.got(), ", "), "create done, patch time, patch count 3"; got != want {

@@ -16,7 +16,9 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 )
 
@@ -59,9 +61,8 @@ func (c *Controller) warn(class *storagev1.StorageClass, step string, err error)
 	}
 
 	c.warned.Set(key, struct{}{}, warnAgainAfter)
-	// The kubectl plugin quotes what follows "might not be scheduled: ".
-	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, "CapacityUnknown",
-		"The capacity of driver %s for this StorageClass is missing or outdated, so pods might not be scheduled: %s: %v",
+	c.cfg.Recorder.Eventf(class, corev1.EventTypeWarning, wellknown.EventCapacityUnknown,
+		"The capacity of driver %s for this StorageClass is missing or outdated, so pods "+hint.MightNotBeScheduled+"%s: %v",
 		c.id.driver, step, err)
 }
 

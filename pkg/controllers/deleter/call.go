@@ -8,6 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
@@ -110,7 +111,7 @@ func (c *Controller) reportMissingSecret(ctx context.Context, call *deleteCall) 
 
 	event := provisioning.Event{
 		Type:      corev1.EventTypeWarning,
-		Reason:    "VolumeFailedDelete",
+		Reason:    wellknown.EventVolumeFailedDelete,
 		Secondary: true,
 		Message: fmt.Sprintf(
 			"DeleteVolume has succeeded without its secret%s. Some drivers then delete nothing, "+

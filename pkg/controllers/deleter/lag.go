@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -28,7 +29,7 @@ const (
 	nextCauseAfter = 5 * time.Minute
 )
 
-var errClaimCached = errors.New("the deletion waits until the sidecar's watch of PVCs shows that the volume's PVC is gone, " +
+var errClaimCached = errors.New(hint.CachesLag + "'s watch of PVCs shows that the volume's PVC is gone, " +
 	"because a new PVC might request the volume")
 
 // cacheHasClaim reports whether the cache still has the PVC of pv. One watch delivers all PVCs in
@@ -96,7 +97,7 @@ func (c *Controller) awaitRecent(ctx context.Context, pv *corev1.PersistentVolum
 	ctx, cancel := loop.UntilStop(ctx)
 	defer cancel()
 	if err := c.informers.AwaitRecent(ctx, since); err != nil {
-		return fmt.Errorf("the deletion waits until the sidecar has checked that its caches are recent, "+
+		return fmt.Errorf(hint.CachesLag+" has checked that its caches are recent, "+
 			"because they might lack a reason to keep the volume: %w", err)
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
@@ -35,7 +36,7 @@ const markTimeout = 200 * time.Millisecond
 var cacheLags = judgement{
 	Action:        deleteguard.AwaitSidecar,
 	MayBeDeleting: true,
-	Cause: errors.New("the deletion waits until the sidecar's watch of PersistentVolumes has caught up, " +
+	Cause: errors.New(hint.CachesLag + "'s watch of PersistentVolumes has caught up, " +
 		"because a new PersistentVolume might use the volume"),
 	isLive: true,
 }

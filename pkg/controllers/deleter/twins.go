@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
@@ -85,12 +86,12 @@ func eventKept(judged judgement) provisioning.Event {
 	if judged.facts.Volume.Directory.Erases(judged.Twin.Directory) {
 		noun = "directory"
 	}
-	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: "VolumeKept", Message: fmt.Sprintf(
+	return provisioning.Event{Type: corev1.EventTypeNormal, Reason: wellknown.EventVolumeKept, Message: fmt.Sprintf(
 		"The PersistentVolume is removed and its %s is kept: %v", noun, judged.Cause)}
 }
 
 func eventLeftBehind(judged judgement) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventVolumeKept, Message: fmt.Sprintf(
 		"The PersistentVolume is removed and volume %q is kept: %v. It stays in the storage system, "+
 			"and may be deleted there only when no PersistentVolume leads into it and nobody needs its files",
 		judged.facts.Volume.Handle, judged.Cause)}

@@ -149,7 +149,7 @@ func (c *Controller) reportVanished(ctx context.Context, name string) {
 }
 
 func eventVanished(v provisioning.BackingVolume) provisioning.Event {
-	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "VolumeKept", Message: fmt.Sprintf(
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventVolumeKept, Message: fmt.Sprintf(
 		"The PersistentVolume was removed before this sidecar had deleted volume %q. Unless another instance has deleted it, "+
 			"it is still in the storage system. Delete it there only if no PersistentVolume uses its data and nobody needs it%s",
 		v.Handle, deleteguard.ReuseWarning(v))}

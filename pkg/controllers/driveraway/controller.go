@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
@@ -24,8 +25,7 @@ const (
 	// driver exits, and the events need time to be written before that.
 	maxLeadTime = 5 * time.Second
 	// maxClaims is how many claims at most get an event during one absence of the driver.
-	maxClaims   = 100
-	eventReason = "DriverNotConnected"
+	maxClaims = 100
 )
 
 // Config describes a Controller. All fields except Pod and Limit are required.
@@ -99,10 +99,10 @@ func (c *Controller) check(ctx context.Context) {
 	}
 
 	for _, claim := range toWarn {
-		c.cfg.Recorder.Event(claim, corev1.EventTypeWarning, eventReason, message)
+		c.cfg.Recorder.Event(claim, corev1.EventTypeWarning, wellknown.EventDriverNotConnected, message)
 	}
 	if warnPod && c.cfg.Pod != nil {
-		c.cfg.Recorder.Event(c.cfg.Pod, corev1.EventTypeWarning, eventReason,
+		c.cfg.Recorder.Event(c.cfg.Pod, corev1.EventTypeWarning, wellknown.EventDriverNotConnected,
 			fmt.Sprintf("%d PVCs are waiting for CSI driver %q, and only the first %d of them have an event. %s",
 				len(waiting), c.cfg.Driver, maxClaims, message))
 	}

@@ -20,12 +20,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 )
 
-// These are the reasons of the events on PVCs and PVs that are cleaned up because their node is lost.
-const (
-	reasonNodeGone = "NodeGone"
-	reasonNoDriver = "NodeWithoutDriver"
-)
-
 // round is one periodic check of all candidates, which are the PVCs and PVs that wait for a node.
 type round struct {
 	*Controller
@@ -144,10 +138,10 @@ func (c *Controller) removeSelectedNode(
 	}
 
 	klog.FromContext(ctx).V(2).Info("Removed the selected node from the PVC", "PVC", klog.KObj(claim), "node", node)
-	reason := reasonNodeGone
+	reason := wellknown.EventNodeGone
 	why := "is gone"
 	if state == driverless {
-		reason = reasonNoDriver
+		reason = wellknown.EventNodeWithoutDriver
 		why = "does not run driver " + c.cfg.Driver
 	}
 	c.cfg.Recorder.Eventf(claim, corev1.EventTypeWarning, reason,
@@ -203,7 +197,7 @@ func (r *round) removePV(ctx context.Context, pv *corev1.PersistentVolume, seen 
 		}
 	}
 
-	r.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, reasonNodeGone,
+	r.cfg.Recorder.Eventf(pv, corev1.EventTypeWarning, wellknown.EventNodeGone,
 		"All nodes that can access this volume of driver %s are gone. The PersistentVolume is removed, but the data of volume %q is not deleted",
 		r.cfg.Driver, handleOf(pv))
 

@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2/ktesting"
 	"k8s.io/klog/v2/textlogger"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/commands/explain"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
@@ -41,7 +42,7 @@ func TestPluginFindsTheAwaitedVolumeInTheEvent(t *testing.T) {
 		claim := w.claim("c")
 		w.pass(time.Minute)
 		facts := waits.ClaimFacts{
-			Claim: claim, Events: w.eventsOn(claim, waits.ReasonWaitForDeletion),
+			Claim: claim, Events: w.eventsOn(claim, wellknown.EventWaitForDeletion),
 			Deletion: func(string) (waits.Wait, bool) { return waits.Wait{Level: waits.Failing}, true },
 		}
 		if wait, _ := facts.LastDeferral(nil); wait.HeldBy != "old" {

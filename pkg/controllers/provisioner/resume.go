@@ -11,7 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -95,7 +97,7 @@ func (c *Controller) withFullTopology(ctx context.Context, plan *provisioning.Pl
 		Outstanding: true,
 	})
 	if err != nil {
-		err = outcome.With(outcome.Unchanged, fmt.Errorf("error generating accessibility requirements: %w", err))
+		err = outcome.With(outcome.Unchanged, fmt.Errorf(hint.TopologyError+"%w", err))
 		return plan, provisioning.WithReason(provisioning.ReasonTopology, err)
 	}
 
@@ -147,7 +149,7 @@ func (l operationListener) CleanupFound(op operations.Operation) {
 
 // Reported implements operations.Listener.
 func (l operationListener) Reported(lease *coordinationv1.Lease, reason error) {
-	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, "OperationNotReplayed",
+	l.c.leaseEvents.Eventf(lease, corev1.EventTypeWarning, wellknown.EventOperationNotReplayed,
 		"Driver %s does not continue the CreateVolume operation in this Lease: %v. "+
 			"A Lease that was restored from a backup may describe another cluster's volume. Look for its volume in the storage system, "+
 			"and delete it unless a PersistentVolume has it or somebody needs its data. Then delete the Lease",

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/events"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
@@ -146,7 +147,7 @@ func (c *Controller) updateWarning(object events.Object, mistakes []string) {
 	}
 	if message := summarize(mistakes); c.running && c.lastWarning[object.GetUID()] != message {
 		c.lastWarning[object.GetUID()] = message
-		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, "InvalidSetting", "Check the settings: %s", message)
+		c.cfg.Recorder.Eventf(object, corev1.EventTypeWarning, wellknown.EventInvalidSetting, "Check the settings: %s", message)
 	}
 }
 

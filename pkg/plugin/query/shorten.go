@@ -13,8 +13,8 @@ import (
 
 // boilerplate matches phrases that say nothing about the cause: those with which the errors of this
 // program and of external-provisioner begin, and the scheduler's closing remarks about preemption.
-var boilerplate = regexp.MustCompile(`error generating accessibility requirements: ` +
-	`|error getting handle for DataSource Type \S+ by Name \S+: ` +
+var boilerplate = regexp.MustCompile(hint.TopologyError +
+	`|` + hint.SourceError + ` Type \S+ by Name \S+: ` +
 	`|\. (no new claims to deallocate, )?preemption: [^;]*`)
 
 // Shorten returns a message as one line of at most about limit bytes. A longer message loses words

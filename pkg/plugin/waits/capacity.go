@@ -13,7 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/utils/ptr"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 )
 
 // This file checks whether the CSIStorageCapacity objects keep the scheduler from placing a PVC.
@@ -113,13 +115,13 @@ func (f ClaimFacts) unpublishedCapacity(otherNodesHaveSome bool) obstacle {
 func (c *Cluster) quoteCapacityFailure(class *storagev1.StorageClass) (string, error) {
 	// The events of cluster-scoped objects are in the default namespace.
 	events, err := c.Events[KindClass].get(metav1.NamespaceDefault)
-	warning := newestEvent(events[class.UID], "CapacityUnknown")
+	warning := newestEvent(events[class.UID], wellknown.EventCapacityUnknown)
 	if warning == nil {
 		return "", err
 	}
 
 	shortened := *warning
-	if _, cause, found := strings.Cut(warning.Message, "might not be scheduled: "); found {
+	if _, cause, found := strings.Cut(warning.Message, hint.MightNotBeScheduled); found {
 		shortened.Message = cause
 	}
 	return QuoteEvent(&shortened, c.Now), nil

@@ -7,7 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
@@ -16,16 +18,9 @@ import (
 // This file explains a deferral: the sidecar is working, but has decided not to call CreateVolume
 // for a PVC yet.
 
-// The reasons of the events in which the sidecar defers a PVC. The resulting waits have the same
-// Reason.
-const (
-	ReasonWaitForDeletion   = "WaitForDeletion"
-	ReasonWaitForSourceNode = "WaitForSourceNode"
-)
-
 // awaitedPVRegexp captures the name of the PersistentVolume in the message of a WaitForDeletion
 // event.
-var awaitedPVRegexp = regexp.MustCompile(`\bpv/([a-z0-9.-]*[a-z0-9])`)
+var awaitedPVRegexp = regexp.MustCompile(hint.ExplainPV + `([a-z0-9.-]*[a-z0-9])`)
 
 // deferral returns the wait of a PVC that a working sidecar has deferred. The wait is meaningless
 // if isDeferred is false.
@@ -46,9 +41,9 @@ func (f ClaimFacts) deferral(attempts Attempts) (_ Wait, isDeferred bool) {
 // wait. The event is nil if there is none, or if it no longer applies. failure is the PVC's last
 // failure, and may be nil.
 func (f ClaimFacts) LastDeferral(failure *Failure) (Wait, *corev1.Event) {
-	reasons := []string{ReasonWaitForDeletion}
+	reasons := []string{wellknown.EventWaitForDeletion}
 	if MayAwaitSourceNode(f.Claim) {
-		reasons = append(reasons, ReasonWaitForSourceNode)
+		reasons = append(reasons, wellknown.EventWaitForSourceNode)
 	}
 	event := newestEvent(f.Events, reasons...)
 	if event == nil || f.wasAttemptedSince(lastSeen(event), failure) {
@@ -85,7 +80,7 @@ func (f ClaimFacts) wasAttemptedSince(since time.Time, failure *Failure) bool {
 func (f ClaimFacts) waitFromEvent(event *corev1.Event) (_ Wait, stillApplies bool) {
 	w := newWait(Transient, event.Reason, event.Message)
 	match := awaitedPVRegexp.FindStringSubmatch(event.Message)
-	if event.Reason != ReasonWaitForDeletion || match == nil || f.PVErr != nil {
+	if event.Reason != wellknown.EventWaitForDeletion || match == nil || f.PVErr != nil {
 		// There is no PersistentVolume to look at, so the event's message is all that is known.
 		return w, true
 	}

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
@@ -43,9 +44,13 @@ func (f *Failure) OfAttempt() bool {
 }
 
 // needsChangeRegexp matches the sidecar's own messages about failures that a retry alone can't cure.
-var needsChangeRegexp = regexp.MustCompile(
-	`error getting handle for DataSource.*(not found|being deleted|handled by|volume mode|modifies the mode)|` +
-		`by any ReferenceGrant|lacks the capability|claim selector is not supported`)
+var needsChangeRegexp = regexp.MustCompile(anyOf(
+	hint.SourceError+".*"+anyOf(
+		hint.SourceNotFound, hint.SourceDeleted, hint.SourceHandledBy, hint.SourceVolumeMode, hint.SourceModeModified),
+	hint.NotGranted, hint.LacksCapability, hint.SelectorUnsupported))
+
+// anyOf returns a regular expression that matches each of the patterns.
+func anyOf(patterns ...string) string { return "(" + strings.Join(patterns, "|") + ")" }
 
 // NeedsChange reports whether f, which may be nil, lasts until an object or the driver changes. It
 // is for callers that can't run the sidecar's checks, and decides only which advice they give.
@@ -101,7 +106,7 @@ func (f ClaimFacts) LastFailure() *Failure {
 // PVC was created before its class, and such an event outlives its cause.
 func withoutControllerFailures(events []*corev1.Event) []*corev1.Event {
 	return lists.Filter(events, func(event *corev1.Event) bool {
-		return event.Source.Component != pvController || event.Reason != "ProvisioningFailed"
+		return event.Source.Component != pvController || event.Reason != wellknown.EventProvisioningFailed
 	})
 }
 

@@ -102,7 +102,7 @@ func TestAwaitedVolumeIsFoundInTheEventsOfAllReleases(t *testing.T) {
 	const start = "Waiting until the driver has deleted an earlier volume with the same directory"
 	for _, message := range []string{start + `: see "csi-provisioner explain pv/old"`, start + ". For details, run: " + hint.Plugin("explain pv/old")} {
 		f := ClaimFacts{Deletion: func(string) (Wait, bool) { return Wait{Level: Failing}, true }}
-		if w, _ := f.waitFromEvent(&corev1.Event{Reason: ReasonWaitForDeletion, Message: message}); w.HeldBy != "old" {
+		if w, _ := f.waitFromEvent(&corev1.Event{Reason: wellknown.EventWaitForDeletion, Message: message}); w.HeldBy != "old" {
 			t.Errorf("got %+v for %q", w, message)
 		}
 	}

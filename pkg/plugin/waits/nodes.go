@@ -8,6 +8,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
 )
 
@@ -42,7 +43,7 @@ func (c *Cluster) Loss(pv *corev1.PersistentVolume) string {
 }
 
 // timeoutAdviceRegexp matches what package driver adds to the error of a call that has timed out.
-var timeoutAdviceRegexp = regexp.MustCompile(`if the driver needs longer, raise [^)]*`)
+var timeoutAdviceRegexp = regexp.MustCompile(hint.RaiseTimeout + `[^)]*`)
 
 // OnNode corrects the failure of a request for a volume on the given node. If the call has timed out
 // and the node is gone, it returns a copy that says so instead of advising a longer timeout.

@@ -1,6 +1,10 @@
 package waits
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+)
 
 // warningKind says what a Warning means for the provisioning or deletion of a volume.
 type warningKind int
@@ -23,54 +27,54 @@ var sidecarWarnings = map[string]warningKind{
 	// The driver has been disconnected for 25 s. With leader election, the event comes shortly before
 	// the leader exits: after 10 s by default. If more than 100 PVCs are waiting, an event on the
 	// sidecar's pod gives their number.
-	"DriverNotConnected": failedAttempt,
+	wellknown.EventDriverNotConnected: failedAttempt,
 	// An attempt has failed and is [retried](queues.md#retries), or a volume [may be left
 	// behind](../crash-safety.md#reports).
-	"ProvisioningFailed": failedAttempt,
+	wellknown.EventProvisioningFailed: failedAttempt,
 	// A deletion has [failed](../design/deletion.md#failures) and is retried, continues without its
 	// Secret, or waits for another PV that might use the same data.
-	"VolumeFailedDelete": failedAttempt,
+	wellknown.EventVolumeFailedDelete: failedAttempt,
 
 	// The PVC did not get the volume that is reserved for its name, for example because it requests
 	// more.
-	"EarlierVolumeKept": otherFailure,
+	wellknown.EventEarlierVolumeKept: otherFailure,
 	// [Node cleanup](topology.md#clean-up-after-lost-nodes) has rescheduled a PVC, or removed a
 	// PersistentVolume.
-	"NodeGone": otherFailure,
+	wellknown.EventNodeGone: otherFailure,
 	// Node cleanup has rescheduled a PVC whose node has no driver.
-	"NodeWithoutDriver": otherFailure,
+	wellknown.EventNodeWithoutDriver: otherFailure,
 	// An operation was [ended manually](../crash-safety.md#end-an-operation-by-hand). Its volume may
 	// remain.
-	"OperationForgotten": otherFailure,
+	wellknown.EventOperationForgotten: otherFailure,
 	// The driver is called [without a Lease](../design/operations.md#when-leases-cant-be-written), so
 	// a crash can leak the volume.
-	"OperationNotRecorded": otherFailure,
+	wellknown.EventOperationNotRecorded: otherFailure,
 	// A Lease is from a backup or can't be read. [Look for its
 	// volume](../crash-safety.md#list-operations).
-	"OperationNotReplayed": otherFailure,
+	wellknown.EventOperationNotReplayed: otherFailure,
 	// The volume [stays](../design/deletion.md#what-prevents-a-deletion) without its
 	// PersistentVolume, because it may hold data.
-	"VolumeKept": otherFailure,
+	wellknown.EventVolumeKept: otherFailure,
 	// The PVC [does not get](../delete-delay.md#get-volumes-back-without-a-command) the volume of an
 	// earlier PVC of its name.
-	"VolumeNotRebound": otherFailure,
+	wellknown.EventVolumeNotRebound: otherFailure,
 	// Pods that use the PVC stay pending until a node joins there, or the PVC is recreated. In a
 	// class that rebinds, first [exclude the volume](../design/rebinding.md#opting-out), as the event
 	// says.
-	"VolumeUnreachable": otherFailure,
+	wellknown.EventVolumeUnreachable: otherFailure,
 
 	// The driver rejects GetCapacity for a StorageClass, or its capacity couldn't be published for 30
 	// s. The event is on the class, in the namespace `default`.
-	"CapacityUnknown": advisory,
+	wellknown.EventCapacityUnknown: advisory,
 	// The PersistentVolume of a bound PVC is being deleted. Its data is deleted with the PVC, without
 	// a delay, unless you [repair it](../troubleshooting.md#i-deleted-a-bound-pv).
-	"DeleteDelayLost": advisory,
+	wellknown.EventDeleteDelayLost: advisory,
 	// An annotation of a StorageClass or pending PVC is [misspelled, misplaced or
 	// invalid](../troubleshooting.md#is-my-data-protected).
-	"InvalidSetting": advisory,
+	wellknown.EventInvalidSetting: advisory,
 	// So many volumes wait for their [delete delay](../delete-delay.md#before-you-rely-on-a-delay)
 	// that PVCs of all drivers may bind slowly.
-	"TooManyDelayedVolumes": advisory,
+	wellknown.EventTooManyDelayedVolumes: advisory,
 }
 
 // kindOfWarning returns the kind of a Warning that has this reason.

@@ -10,6 +10,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
@@ -29,9 +31,6 @@ const reasonTerminating = "Terminating"
 
 // ReasonCachesLag is the Reason of a deletion that waits until the sidecar's caches are up to date.
 const ReasonCachesLag = "CachesLag"
-
-// cachesLagPrefix begins the message of each event about such a wait.
-const cachesLagPrefix = "the deletion waits until the sidecar"
 
 // VolumeWaits reports whether a PersistentVolume, or the volume behind it, is waiting to be deleted.
 func VolumeWaits(pv *corev1.PersistentVolume) bool {
@@ -164,8 +163,8 @@ func (f *VolumeFacts) waitFromVerdict(verdict deleteguard.Verdict, delay provisi
 // false if there is no such event, or if something has happened to the volume since.
 func (f *VolumeFacts) waitForCaches() (_ Wait, isLagging bool) {
 	pv := f.Volume.PV
-	event := newestEvent(f.Events, "VolumeDelete")
-	if event == nil || !strings.HasPrefix(event.Message, cachesLagPrefix) {
+	event := newestEvent(f.Events, wellknown.EventVolumeDelete)
+	if event == nil || !strings.HasPrefix(event.Message, hint.CachesLag) {
 		return Wait{}, false
 	}
 	seenAt := lastSeen(event)

@@ -73,7 +73,7 @@ func validateClone(facts CloneFacts) error {
 	case sourceClaim.DeletionTimestamp != nil && !slices.Contains(sourceClaim.Finalizers, wellknown.FinalizerCloneSource):
 		// The finalizer keeps a deleted source until its clones are done. A source with the
 		// finalizer is therefore accepted, or the source and the clone would wait for each other.
-		return fmt.Errorf("the PVC DataSource %s is currently being deleted", sourceClaim.Name)
+		return fmt.Errorf("the PVC DataSource %s is currently "+hint.SourceDeleted, sourceClaim.Name)
 
 	// Both claims must name a StorageClass, but the two classes may differ.
 	case sourceClaim.Spec.StorageClassName == nil:
@@ -102,7 +102,7 @@ func validateClone(facts CloneFacts) error {
 	sourceMode := modeOf(facts.SourcePV.Spec.VolumeMode)
 	requestedMode := modeOf(facts.Claim.Spec.VolumeMode)
 	if sourceMode != requestedMode {
-		return fmt.Errorf("the source PVC %s has volume mode %s, which must be the same as the requested volume mode %s",
+		return fmt.Errorf("the source PVC %s has "+hint.SourceVolumeMode+" %s, which must be the same as the requested volume mode %s",
 			sourceClaim.Name, sourceMode, requestedMode)
 	}
 	return nil
@@ -132,7 +132,7 @@ func checkSourceVolume(facts CloneFacts) error {
 	case csiSource == nil:
 		return fmt.Errorf("its PersistentVolume %s is not a CSI volume", pv.Name)
 	case csiSource.Driver != facts.DriverName:
-		return fmt.Errorf("its PersistentVolume %s is handled by driver %q, but the requested StorageClass uses %q",
+		return fmt.Errorf("its PersistentVolume %s is "+hint.SourceHandledBy+" driver %q, but the requested StorageClass uses %q",
 			pv.Name, csiSource.Driver, facts.DriverName)
 	case claimRef == nil:
 		return fmt.Errorf("its PersistentVolume %s has no claimRef", pv.Name)

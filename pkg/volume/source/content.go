@@ -7,6 +7,8 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 )
 
 // Content is the part of a CreateVolume request that depends on the claim's data source.
@@ -21,7 +23,7 @@ type Content struct {
 func withSource(ref Reference, err error) error {
 	// The message begins as in external-provisioner, because troubleshooting guides and alerts look
 	// for that text. It ends with "(kind namespace/name)".
-	return fmt.Errorf("error getting handle for DataSource Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)",
+	return fmt.Errorf(hint.SourceError+" Type %s by Name %s: %w (%[1]s %[4]s/%[2]s)",
 		ref.KindName, ref.Name, err, ref.Namespace)
 }
 
@@ -39,7 +41,7 @@ func modeOf(mode *corev1.PersistentVolumeMode) corev1.PersistentVolumeMode {
 // readError returns why an object is missing. A nil err means that it does not exist.
 func readError(err error) error {
 	if err == nil {
-		return errors.New("not found")
+		return errors.New(hint.SourceNotFound)
 	}
 	return err
 }

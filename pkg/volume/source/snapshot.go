@@ -75,7 +75,7 @@ func validateRestore(facts SnapshotFacts) error {
 	case snapshot == nil:
 		return fmt.Errorf("get snapshot %s/%s: %w", facts.Source.Namespace, facts.Source.Name, readError(facts.ReadErr))
 	case snapshot.DeletionTimestamp != nil && !isRestorableWhileDeleting(facts):
-		return fmt.Errorf("snapshot %s is currently being deleted", snapshot.Name)
+		return fmt.Errorf("snapshot %s is currently "+hint.SourceDeleted, snapshot.Name)
 	case snapshot.Status == nil || snapshot.Status.BoundVolumeSnapshotContentName == nil:
 		return fmt.Errorf("snapshot %s not bound", snapshot.Name)
 	case facts.Content == nil:
@@ -129,7 +129,7 @@ func checkContent(facts SnapshotFacts) error {
 		return fmt.Errorf("snapshotcontent %s for snapshot %s is bound to a different snapshot",
 			content.Name, snapshot.Name)
 	case content.Spec.Driver != facts.DriverName:
-		return fmt.Errorf("snapshotcontent %s for snapshot %s is not handled by CSI driver %q of StorageClass %s but by %q",
+		return fmt.Errorf("snapshotcontent %s for snapshot %s is not "+hint.SourceHandledBy+" CSI driver %q of StorageClass %s but by %q",
 			content.Name, snapshot.Name, facts.DriverName, facts.ClassName, content.Spec.Driver)
 	case !ptr.Deref(snapshot.Status.ReadyToUse, false):
 		return fmt.Errorf("snapshot %s is not Ready", snapshot.Name)
@@ -165,6 +165,7 @@ func checkMode(facts SnapshotFacts) error {
 
 	// End-to-end tests of drivers match the text up to "do so" in events.
 	return fmt.Errorf(
-		"requested volume %s/%s modifies the mode of the source volume but does not have permission to do so: on snapshotcontent %s the %s %w",
+		"requested volume %s/%s "+hint.SourceModeModified+" of the source volume "+
+			"but does not have permission to do so: on snapshotcontent %s the %s %w",
 		facts.Claim.Namespace, facts.Claim.Name, facts.Content.Name, wellknown.AnnAllowVolumeModeChange, cause)
 }

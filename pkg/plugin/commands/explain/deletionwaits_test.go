@@ -8,12 +8,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 )
 
 const (
-	watchLags = "the deletion waits until the sidecar's watch of PVCs has caught up, because a new PVC might request the volume"
+	watchLags = hint.CachesLag + " has caught up"
 	// noCause is the answer if nothing is known to be in the way. The scene has no driver to ask.
 	noCause = "the cause is unknown: the driver was not asked"
 	wasSent = "the driver may have been asked to delete the volume at .*deletion-sent"

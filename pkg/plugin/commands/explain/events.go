@@ -49,10 +49,10 @@ func (x *Explainer) mayBeOutdated(ctx context.Context, event *corev1.Event, obje
 	}
 
 	switch event.Reason {
-	case "InvalidSetting":
+	case wellknown.EventInvalidSetting:
 		// The event is about a mistaken setting.
 		return true
-	case "DeleteDelayLost":
+	case wellknown.EventDeleteDelayLost:
 		// The event is about a deleted PersistentVolume, which explain sees only if it has the list.
 		return x.relatedObjects(ctx, object.GetNamespace()).PVs != nil
 	default:

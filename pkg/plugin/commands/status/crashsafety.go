@@ -128,7 +128,7 @@ func (d *driver) lastRecordFailure() *corev1.Event {
 		for _, event := range events {
 			isNewer := last == nil ||
 				cmp.Or(event.LastTimestamp.Compare(last.LastTimestamp.Time), cmp.Compare(last.Message, event.Message)) > 0
-			if event.Reason == "OperationNotRecorded" && isNewer && d.isAboutOwnClaim(event) {
+			if event.Reason == wellknown.EventOperationNotRecorded && isNewer && d.isAboutOwnClaim(event) {
 				last = event
 			}
 		}

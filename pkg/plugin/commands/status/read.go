@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
@@ -149,10 +150,10 @@ func (s *clusterState) deferralReasons() []string {
 	var reasons []string
 	mayHavePendingDeletion := s.hasPendingDeletion || s.pvsErr != nil
 	if s.hasUnboundClaim && mayHavePendingDeletion {
-		reasons = append(reasons, waits.ReasonWaitForDeletion)
+		reasons = append(reasons, wellknown.EventWaitForDeletion)
 	}
 	if s.hasCopyWithoutNode {
-		reasons = append(reasons, waits.ReasonWaitForSourceNode)
+		reasons = append(reasons, wellknown.EventWaitForSourceNode)
 	}
 	return reasons
 }

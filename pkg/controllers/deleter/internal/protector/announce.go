@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
@@ -122,7 +123,7 @@ func eventDelayLost(pv *corev1.PersistentVolume) provisioning.Event {
 		advice = "To keep the data in the storage system, an administrator can run: " +
 			hint.Command(remedy.Retain(pv.Name)) + ". For the next step, run: " + hint.Plugin("explain pv/%s", pv.Name)
 	}
-	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: "DeleteDelayLost", Message: fmt.Sprintf(
+	return provisioning.Event{Type: corev1.EventTypeWarning, Reason: wellknown.EventDeleteDelayLost, Message: fmt.Sprintf(
 		"PersistentVolume %s is being deleted, so its data will be deleted with this PVC, without the delete delay. %s",
 		pv.Name, advice)}
 }

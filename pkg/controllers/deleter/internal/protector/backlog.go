@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/discovery"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 )
@@ -129,7 +130,7 @@ func (p *Protector) warnOfBacklog(ctx context.Context, polled []*corev1.Persiste
 
 	event := provisioning.Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "TooManyDelayedVolumes",
+		Reason:          wellknown.EventTooManyDelayedVolumes,
 		FromProvisioner: true,
 		Message:         "Too many delayed deletions: " + deleteguard.TooManyPolled(len(polled)),
 	}

@@ -161,7 +161,7 @@ func (r *Rebinder) dropSelectedNode(ctx context.Context, beforeBound *corev1.Per
 func eventRebound(pvName string) provisioning.Event {
 	return provisioning.Event{
 		Type:            corev1.EventTypeNormal,
-		Reason:          "VolumeRebound",
+		Reason:          wellknown.EventVolumeRebound,
 		FromProvisioner: true,
 		Message: fmt.Sprintf("The PVC is bound to PersistentVolume %s, which has the data of the earlier PVC of this name",
 			pvName),
@@ -175,7 +175,7 @@ func eventKept(kept []rebind.PVWithDelay, caution string) provisioning.Event {
 	if kept[0].IsReserved() {
 		return provisioning.Event{
 			Type:            corev1.EventTypeWarning,
-			Reason:          "EarlierVolumeKept",
+			Reason:          wellknown.EventEarlierVolumeKept,
 			FromProvisioner: true,
 			Secondary:       true,
 			Message: fmt.Sprintf("The PVC did not get PersistentVolume %s, which is reserved for its name. %s",
@@ -185,7 +185,7 @@ func eventKept(kept []rebind.PVWithDelay, caution string) provisioning.Event {
 
 	event := provisioning.Event{
 		Type:            corev1.EventTypeNormal,
-		Reason:          "EarlierVolumeKept",
+		Reason:          wellknown.EventEarlierVolumeKept,
 		FromProvisioner: true,
 		Secondary:       true,
 		Message: fmt.Sprintf("PersistentVolume %s still has the data of an earlier PVC of this name. %s",
@@ -200,7 +200,7 @@ func eventKept(kept []rebind.PVWithDelay, caution string) provisioning.Event {
 func eventBoundElsewhere(boundTo string, v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "VolumeNotRebound",
+		Reason:          wellknown.EventVolumeNotRebound,
 		FromProvisioner: true,
 		Secondary:       true,
 		Message:         fmt.Sprintf("The PVC is bound to PersistentVolume %s. %s", boundTo, v.Warning()),

@@ -358,7 +358,7 @@ func errPatchRejected(claim *corev1.PersistentVolumeClaim, pv *corev1.Persistent
 func eventAwaitsVolume(cause error) provisioning.Event {
 	return provisioning.Event{
 		Type:    corev1.EventTypeNormal,
-		Reason:  "WaitForEarlierVolume",
+		Reason:  wellknown.EventWaitForEarlierVolume,
 		Message: fmt.Sprintf("Waiting for the volume of an earlier PVC: %v", cause),
 	}
 }
@@ -369,7 +369,7 @@ func eventAwaitsVolume(cause error) provisioning.Event {
 func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 	return provisioning.Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "VolumeNotRebound",
+		Reason:          wellknown.EventVolumeNotRebound,
 		FromProvisioner: true,
 		Secondary:       true,
 		Message:         fmt.Sprintf("The PVC gets a new volume. %s", v.Warning()),
@@ -379,7 +379,7 @@ func eventPassedOver(v rebind.PassedOver) provisioning.Event {
 func eventNotExcluded(pv *corev1.PersistentVolume, err error) provisioning.Event {
 	return provisioning.Event{
 		Type:            corev1.EventTypeWarning,
-		Reason:          "VolumeNotRebound",
+		Reason:          wellknown.EventVolumeNotRebound,
 		FromProvisioner: true,
 		Secondary:       true,
 		Message: fmt.Sprintf("The PVC gets a new, empty volume, as requested. The next PVC of this name will find two volumes, "+

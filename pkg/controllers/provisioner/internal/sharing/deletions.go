@@ -11,6 +11,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/outcome"
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/provisioner/internal/claimstate"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
@@ -149,11 +150,11 @@ func (c *Checker) mayBeReused(plan *provisioning.Plan, v provisioning.BackingVol
 func eventAwaitsDeletion(pv *corev1.PersistentVolume) provisioning.Event {
 	event := provisioning.Event{
 		Type:    corev1.EventTypeNormal,
-		Reason:  "WaitForDeletion",
+		Reason:  wellknown.EventWaitForDeletion,
 		Message: "Waiting until the driver has deleted an earlier volume with the same directory or handle",
 	}
 	if pv != nil {
-		event.Message += ". For details, an administrator can run: " + hint.Plugin("explain pv/%s", pv.Name)
+		event.Message += ". For details, an administrator can run: " + hint.Plugin(hint.ExplainPV+"%s", pv.Name)
 	}
 	return event
 }
