@@ -18,7 +18,7 @@ import (
 // Names of images in Kubernetes' storage suite. All images here have the same files: busybox, agnhost and memdriver.
 const (
 	// Shell is an image with a shell and busybox's tools.
-	Shell      = "registry.k8s.io/e2e-test-images/busybox:1.37.0-2"
+	Shell      = "registry.k8s.io/e2e-test-images/busybox:1.38.0-1"
 	pauseImage = "registry.k8s.io/pause:3.10.2"
 )
 
@@ -26,7 +26,7 @@ var images = []image{
 	{name: Shell, Cmd: []string{"sh"}},
 	{name: "registry.k8s.io/e2e-test-images/nginx:1.27.0-2", Cmd: []string{"sh"}}, // A test of the suite runs a shell script in it.
 	{name: pauseImage, Entrypoint: []string{"/bin/tail", "-f", "/dev/null"}},
-	{name: "registry.k8s.io/e2e-test-images/agnhost:2.66.1", Entrypoint: []string{"/agnhost"}, Cmd: []string{"pause"}},
+	{name: "registry.k8s.io/e2e-test-images/agnhost:2.68.0", Entrypoint: []string{"/agnhost"}, Cmd: []string{"pause"}},
 	{name: "example.com/my-csi-driver:v1.0.0", Entrypoint: []string{"/memdriver"}}, // The driver of the manifests.
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,6 +36,7 @@ var skippedTests = []struct{ label, reason string }{
 // bin/node/storage-suite.md.
 func TestExternalStorageSuite(t *testing.T) {
 	s := newEnvironment(t, memdriver.Config{Name: memdriver.DefaultName, MutableKeys: []string{"speed"}}, "--capacity-for-immediate-binding")
+	requireImagesOfSuite(t, s.node.binDir)
 	class := &storagev1.VolumeAttributesClass{
 		Name: s.Driver.Name(), DriverName: s.Driver.Name(), Parameters: map[string]string{"speed": "high"},
 	}
@@ -75,6 +77,21 @@ func TestExternalStorageSuite(t *testing.T) {
 		t.Errorf("the suite ended with %d; its log is %s", code, log)
 	}
 	s.waitEmpty(t)
+}
+
+// requireImagesOfSuite ends the test if the node has an image under a tag that the suite no longer uses. The node
+// pulls nothing, so each of the suite's pods would otherwise wait five minutes for its image.
+func requireImagesOfSuite(t *testing.T, binDir string) {
+	t.Helper()
+	used, err := exec.CommandContext(t.Context(), filepath.Join(binDir, "storagesuite.test"), "--list-images").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, i := range images {
+		if strings.Contains(i.name, "/e2e-test-images/") && !slices.Contains(strings.Fields(string(used)), i.name) {
+			t.Fatalf("update %s in image.go, because the suite uses these images:\n%s", i.name, used)
+		}
+	}
 }
 
 // writeResults writes a table with the results of a Ginkgo report, failures first, and returns the number of tests by state.
