@@ -103,7 +103,7 @@ linters:
           files: ["**/pkg/{base,provisioning,volume,cluster/apierr}/**", "!$test"]
           allow: [
             bytes$, cmp$, crypto/sha256$, encoding/, errors$, fmt$, hash/, iter$, maps$, math$, net/http$, os$, path$,
-            regexp$, slices$, sort$, strconv$, strings$, sync$, time$, unicode,
+            regexp$, slices$, sort$, strconv$, strings$, sync$, time$, unicode, uuid$,
             github.com/container-storage-interface/spec/, github.com/kubernetes-csi/csi-lib-utils/accessmodes$,
             github.com/kubernetes-csi/external-snapshotter/client/v8/apis/, sigs.k8s.io/gateway-api/apis/,
             google.golang.org/grpc/codes$, google.golang.org/grpc/status$, google.golang.org/protobuf/,
