@@ -49,7 +49,7 @@ func (l Lists) Objects(settings provisioning.Settings, perNode bool, now time.Ti
 
 	volumes := l.indexVolumes(settings, perNode, now)
 	askingClaims := l.unboundClaimsByVolume()
-	return deleteguard.Objects{
+	objects := deleteguard.Objects{
 		Settings: settings,
 		Holders:  &deleteguard.Holders{},
 		Volume:   volumes.named,
@@ -65,6 +65,27 @@ func (l Lists) Objects(settings provisioning.Settings, perNode bool, now time.Ti
 			return l.Attachments[pvName]
 		},
 	}
+	if perNode {
+		return OnItsNode(objects)
+	}
+	return objects
+}
+
+// OnItsNode limits the PVs inside a volume to those that the sidecar of the volume's node would see.
+func OnItsNode(objects deleteguard.Objects) deleteguard.Objects {
+	inWholeCluster := objects.Inside
+	objects.Inside = func(v provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
+		return func(yield func(provisioning.BackingVolume) bool) {
+			for other := range inWholeCluster(v) {
+				affinity := other.PV.Spec.NodeAffinity
+				isLocal := affinity == nil || equality.Semantic.DeepEqual(affinity, v.PV.Spec.NodeAffinity)
+				if isLocal && !directory.IsStaticNFS(other.PV) && !yield(other) {
+					return
+				}
+			}
+		}
+	}
+	return objects
 }
 
 // unboundClaimsByVolume returns the PVCs that name a PersistentVolume without being bound to it,
@@ -124,7 +145,10 @@ func (x *volumeIndex) named(pvName string) provisioning.BackingVolume {
 func (x *volumeIndex) sharingDataWith(v provisioning.BackingVolume) []provisioning.BackingVolume {
 	var sharing []provisioning.BackingVolume
 	for _, pv := range x.byData.Candidates(v) {
-		if other := x.volumeOf(pv); !x.areOnDifferentNodes(v.PV, pv) && v.SharesData(other) {
+		// In node deployment, the drivers of different nodes may use the same handle for different
+		// volumes.
+		isOnOtherNode := x.perNode && !equality.Semantic.DeepEqual(v.PV.Spec.NodeAffinity, pv.Spec.NodeAffinity)
+		if other := x.volumeOf(pv); !isOnOtherNode && v.SharesData(other) {
 			sharing = append(sharing, other)
 		}
 	}
@@ -135,17 +159,11 @@ func (x *volumeIndex) sharingDataWith(v provisioning.BackingVolume) []provisioni
 func (x *volumeIndex) inside(v provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
 	return func(yield func(provisioning.BackingVolume) bool) {
 		for pv := range x.byData.Inside(v) {
-			if !x.areOnDifferentNodes(v.PV, pv) && !yield(x.volumeOf(pv)) {
+			if !yield(x.volumeOf(pv)) {
 				return
 			}
 		}
 	}
-}
-
-// areOnDifferentNodes can be true only in node deployment, where the drivers of different nodes may use
-// the same handle or path for different volumes.
-func (x *volumeIndex) areOnDifferentNodes(a, b *corev1.PersistentVolume) bool {
-	return x.perNode && !equality.Semantic.DeepEqual(a.Spec.NodeAffinity, b.Spec.NodeAffinity)
 }
 
 // volumeOf converts a PersistentVolume to the form that the guards judge.

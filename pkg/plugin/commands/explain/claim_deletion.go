@@ -42,7 +42,7 @@ func (x *Explainer) predictDeletion(
 				waits.Unreadable("get namespaces", namespaceErr) + ")"
 		}
 	}
-	return new(fate.Spared(x.Reader.Objects().KeptBecause(x.Reader.VolumeOf(pv), x.clock.Now())))
+	return new(fate.Spared(x.guardObjects().KeptBecause(x.Reader.VolumeOf(pv), x.clock.Now())))
 }
 
 // noteEffectOfDeletion describes e.onDeletion, which must be set.

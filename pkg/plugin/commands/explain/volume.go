@@ -120,7 +120,7 @@ func (x *Explainer) volumeFacts(
 ) (facts waits.VolumeFacts, record *operations.Record, recordsErr error) {
 	pv := expl.PV
 	facts = waits.VolumeFacts{
-		Objects:      x.Reader.Objects(),
+		Objects:      x.guardObjects(),
 		Volume:       x.Reader.VolumeOf(pv),
 		Now:          x.clock.Now(),
 		RetryMax:     x.RetryMax,
@@ -150,6 +150,16 @@ func (x *Explainer) volumeFacts(
 	}
 	facts.Attachments = attachments
 	return facts, record, recordsErr
+}
+
+// guardObjects returns the caches as the guards need them. Unless the caller has selected a node, they
+// have the PVs of all nodes, of which a sidecar in node deployment heeds only some.
+func (x *Explainer) guardObjects() deleteguard.Objects {
+	isPerNode := x.Surroundings != nil && slices.ContainsFunc(x.Surroundings.workloads, (*locate.Deployed).PerNode)
+	if isPerNode && x.Reader.Node == "" {
+		return waits.OnItsNode(x.Reader.Objects())
+	}
+	return x.Reader.Objects()
 }
 
 // cachedAttachments returns the volume's VolumeAttachments sorted by name, because messages name the
