@@ -1,6 +1,8 @@
 package provisioning
 
 import (
+	"strings"
+
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -68,4 +70,11 @@ func (s Settings) hasCurrentName(pvName string, ref *corev1.ObjectReference) boo
 	claim.UID = ref.UID
 	name, err := s.ClaimVolumeName(&claim)
 	return err == nil && name == pvName
+}
+
+// LooksShortened reports whether --volume-name-uuid-length could have produced this name for some PVC.
+func (s Settings) LooksShortened(pvName string) bool {
+	digits, hasPrefix := strings.CutPrefix(pvName, s.VolumeNamePrefix+"-")
+	const uidDigits = 32
+	return hasPrefix && len(digits) == min(s.VolumeNameUUIDLength, uidDigits) && strings.Trim(digits, "0123456789abcdef") == ""
 }

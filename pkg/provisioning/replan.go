@@ -70,7 +70,7 @@ func Replan(recorded *Plan, facts PlanFacts, settings Settings) Observed {
 // WithoutClass explains why the request of a living claim isn't repeated while its class is missing.
 func (p *Plan) WithoutClass() string {
 	return fmt.Sprintf("StorageClass %q does not exist for this driver, so the request for volume %q is not repeated. "+
-		"Restore the class, or delete the PVC", p.Class.Name, p.VolumeName())
+		"Restore the class, or delete the PVC. If the class named existing storage, first wait three minutes, or that may be erased", p.Class.Name, p.VolumeName())
 }
 
 // isSourceGone reports whether the claim has a data source that was not found.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"uuid"
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
@@ -72,12 +73,22 @@ func NamedAfter(name string, uid types.UID) bool {
 		strings.HasPrefix(strings.ReplaceAll(string(uid), "-", ""), digits)
 }
 
-// UIDIn returns the whole UID at the end of a volume's name, or "" if there is none.
+// UIDIn returns the whole UID that follows a dash at the end of a volume's name, or "" if there is none.
 func UIDIn(name string) types.UID {
-	uid := name[max(0, len(name)-uidLength):]
-	// The UID must follow a dash, and must itself contain four dashes.
-	if len(uid) == len(name) || !strings.HasSuffix(name, "-"+uid) || strings.Count(uid, "-") != uidLength-uidDigits {
+	if uid := UUIDAtEnd(name); strings.HasSuffix(name, "-"+uid) {
+		return types.UID(uid)
+	}
+	return ""
+}
+
+// UUIDAtEnd returns the UUID that ends a text, or "" if there is none.
+func UUIDAtEnd(text string) string {
+	if len(text) < uidLength {
 		return ""
 	}
-	return types.UID(uid)
+	id := text[len(text)-uidLength:]
+	if _, err := uuid.Parse(id); err != nil {
+		return ""
+	}
+	return id
 }

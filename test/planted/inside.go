@@ -3,6 +3,7 @@ package main
 const (
 	insideGuards = guardTable + "/inside.go"
 	insidePaths  = "pkg/volume/directory/inside.go"
+	families     = "pkg/volume/directory/families.go"
 	fileServer   = "pkg/volume/directory/fileserver.go"
 )
 
@@ -21,6 +22,9 @@ var insideFaults = []coreFault{
 	{"AttributeRetainsAnExport", wholeExports, fileServer, "!handleSays(source, onDeleteRetain)", "$ANCHOR && !($ON && dir.Retains)"},
 	{"ShortenedNameHidesAVolume", innerVolumes, insideGuards, "directory.NamesProvisioner(other.PV)", unmet},
 	{"InnerVolumeNotListed", innerVolumes, "pkg/cluster/lookup/sharing.go", "if err != nil || listed == nil", "$ANCHOR || $ON"},
+	{"ParentDirIgnored", innerVolumes, families, `parent == ""`, "$ANCHOR || $ON"},
+	{"MountedShareIgnored", handWritten, families, "&& mountsOtherShare(pv, share)", unmet},
+	{"RecreatedPVIsReused", handWritten, guardTable + "/owndirectory.go", "!v.Directory.IsNamedAfterAVolume()", "($ANCHOR || $ON)"},
 	{"RenamedCopyIgnored", handWritten, insideGuards, "directory.IsRenamedCopy(other.PV, v.Name)", unmet},
 	{"CephHandleIgnored", handWritten, insidePaths, "strings.HasPrefix(handle, cephPrefix)", unmet},
 	{"ReleasedRetainIgnored", handWritten, insideGuards, "case twin.retains():", "case twin.retains() && !($ON && phase != corev1.VolumeBound):"},
@@ -37,6 +41,7 @@ var insideFaults = []coreFault{
 	{"AnyServerContains", innerVolumes, insidePaths, "!matches(d.Host, other.Host)", unmet},
 	{"AnyHandleHasAUUID", handWritten, insidePaths, `const cephPrefix = "0001-"`, `var cephPrefix = map[bool]string{false: "0001-"}[$ON]`},
 	{"TenantHoldsByUUID", tenants, insideGuards, "return isHandWritten &&", "return (isHandWritten || $ON) &&"},
-	{"MovedPVIsHandWritten", tenants, insidePaths, `NamesProvisioner(pv) && uuidAtEnd(pv.Name) != ""`, unmet},
-	{"ForgottenPVKeepsReusedDirectory", only(deleter, "TestOnlyABoundPVProtectsAReusedDirectory"), insideGuards, "!HasOwnDirectory(f.Volume)", unmet},
+	{"TenantHoldsByShortenedName", only(deleter, "TestTenantHoldsNoVolumeThroughAShortenedName"), insideGuards, "s.LooksShortened(other.Name)", unmet},
+	{"MovedPVIsHandWritten", tenants, insidePaths, `NamesProvisioner(pv) && volume.UUIDAtEnd(pv.Name) != ""`, unmet},
+	{"ForgottenPVKeepsReusedDirectory", only(deleter, "TestOnlyABoundPVProtectsAReusedDirectory"), insideGuards, "isInReusedDirectory(f.Volume)", unmet},
 }

@@ -77,7 +77,7 @@ func (r *Reader) ListedInside(ctx context.Context, vol provisioning.BackingVolum
 	if err != nil || listed == nil {
 		return nil, err
 	}
-	isInside := func(other provisioning.BackingVolume) bool { return deleteguard.IsInside(other, vol) }
+	isInside := func(other provisioning.BackingVolume) bool { return deleteguard.IsInside(r.Settings, other, vol) }
 	return r.volumesOf(slices.Collect(listed.others.Inside(vol)), isInside), nil
 }
 

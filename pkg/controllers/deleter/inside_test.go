@@ -201,15 +201,16 @@ func TestDirectoryWithAVolumeInsideIsKept(t *testing.T) {
 		return withAttributes(b.Handle(path), "path", path)
 	}
 	runInsideCases(t, map[string]insideCase{
-		"Bound":                  {outer, inSubDir(inner(), "k8s/"+pvB), isKept},
-		"retained":               {outer, inSubDir(provisioned(uuidB).Policy(retain), "k8s/"+pvB), isKept},
-		"Failed":                 {outer, inSubDir(inner().Phase(corev1.VolumeFailed), "k8s/"+pvB), isKept},
-		"further down":           {outer, inSubDir(inner(), "k8s/a/b/"+pvB), isKept},
-		"through a deeper share": {outer, inSubDir(inner(), pvB, "share", "/export/k8s"), isKept},
-		"with a shortened name":  {outer, inSubDir(rescued, "k8s/pvc-1111"), isKept},
-		"without an annotation":  {outer, withoutAnnotation, isKept},
-		"the outer one archives": {inSubDir(provisioned(uuidA), "k8s", "onDelete", "archive"), inSubDir(inner(), "k8s/"+pvB), isKept},
-		"SeaweedFS":              {inFiler(provisioned(uuidA), "/buckets"), inFiler(inner(), "/buckets/b"), isKept},
+		"Bound":                   {outer, inSubDir(inner(), "k8s/"+pvB), isKept},
+		"retained":                {outer, inSubDir(provisioned(uuidB).Policy(retain), "k8s/"+pvB), isKept},
+		"Failed":                  {outer, inSubDir(inner().Phase(corev1.VolumeFailed), "k8s/"+pvB), isKept},
+		"further down":            {outer, inSubDir(inner(), "k8s/a/b/"+pvB), isKept},
+		"through a deeper share":  {outer, inSubDir(inner(), pvB, "share", "/export/k8s"), isKept},
+		"with a shortened name":   {outer, inSubDir(rescued, "k8s/pvc-1111"), isKept},
+		"without an annotation":   {outer, withoutAnnotation, isKept},
+		"the outer one archives":  {inSubDir(provisioned(uuidA), "k8s", "onDelete", "archive"), inSubDir(inner(), "k8s/"+pvB), isKept},
+		"SeaweedFS":               {inFiler(provisioned(uuidA), "/buckets"), inFiler(inner(), "/buckets/b"), isKept},
+		"SeaweedFS, by parentDir": {inFiler(provisioned(uuidA), "/k8s"), withAttributes(inner().Handle("/k8s/"+pvB), "parentDir", "/k8s"), isKept},
 
 		"nothing inside":        {outer, nil, isErased},
 		"beside it":             {outer, inSubDir(inner(), "k8s2/"+pvB), isErased},
@@ -310,15 +311,23 @@ func TestHandWrittenPVProtectsTheVolumeThatItLeadsInto(t *testing.T) {
 	share := func(b *fixture.PVBuilder) *corev1.PersistentVolume { return withAttributes(b, "shareName", pvA) }
 	nfs := func(path string) *fixture.PVBuilder { return byHand("static").NFS("nas", path) }
 	runInsideCases(t, map[string]insideCase{
-		"CephFS":                 {ceph, withAttributes(byHand(pvA+"-staging1"), "rootPath", subvolume), isKept},
-		"CephFS, Released":       {ceph, withAttributes(byHand("static").Phase(corev1.VolumeReleased), "rootPath", subvolume), isKept},
-		"a copied annotation":    {ceph, withAttributes(byHand(pvA+"-staging1").ProvisionedBy(driverName), "rootPath", subvolume), isKept},
-		"a renamed copy":         {ceph, withAttributes(byHand("staging-"+pvA).ProvisionedBy(driverName), "rootPath", subvolume), isKept},
-		"subPath":                {disk, withAttributes(byHand("static"), "subPath", pvA+"/logs"), isKept},
-		"Azure":                  {disk, share(byHand("static")), isKept},
-		"Azure, Released":        {disk, share(byHand("static").Phase(corev1.VolumeReleased)), isKept},
-		"Azure, Failed":          {disk, share(byHand("static").Phase(corev1.VolumeFailed)), isKept},
-		"Azure, by handle":       {disk, byHand("static").Handle("group#account#" + pvA + "#static").Obj(), isKept},
+		"CephFS":                      {ceph, withAttributes(byHand(pvA+"-staging1"), "rootPath", subvolume), isKept},
+		"CephFS, Released":            {ceph, withAttributes(byHand("static").Phase(corev1.VolumeReleased), "rootPath", subvolume), isKept},
+		"a copied annotation":         {ceph, withAttributes(byHand(pvA+"-staging1").ProvisionedBy(driverName), "rootPath", subvolume), isKept},
+		"a renamed copy":              {ceph, withAttributes(byHand("staging-"+pvA).ProvisionedBy(driverName), "rootPath", subvolume), isKept},
+		"subPath":                     {disk, withAttributes(byHand("static"), "subPath", pvA+"/logs"), isKept},
+		"Azure":                       {disk, share(byHand("static")), isKept},
+		"Azure, Released":             {disk, share(byHand("static").Phase(corev1.VolumeReleased)), isKept},
+		"Azure, Failed":               {disk, share(byHand("static").Phase(corev1.VolumeFailed)), isKept},
+		"Azure, by handle":            {disk, byHand("static").Handle("group#account#" + pvA + "#static").Obj(), isKept},
+		"Azure, with a unique handle": {disk, share(byHand("static").Handle("group#account#" + pvA + "-ns2")), isKept},
+		"Azure, a fixed share and a unique handle": {
+			withAttributes(provisioned(uuidA).Handle("group#account#team#"+pvA), "shareName", "team"),
+			withAttributes(byHand("static").Handle("group#account#team/logs-ns2"), "shareName", "team/logs"), isKept,
+		},
+		"the volume's PV was recreated": {
+			inSubDir(released("restored"), pvA), nfs("/export/" + pvA + "/logs").Phase(corev1.VolumeReleased).Obj(), isKept,
+		},
 		"Trident":                {disk, nfs("/trident_" + strings.ReplaceAll(pvA, "-", "_")).Obj(), isKept},
 		"Trident, Released":      {disk, nfs("/trident_" + strings.ReplaceAll(pvA, "-", "_")).Phase(corev1.VolumeReleased).Obj(), isKept},
 		"nfs with an annotation": {disk, nfs("/"+pvA).Annotation(wellknown.AnnProvisionedBy, "example.com/nfs").Obj(), isKept},
@@ -326,9 +335,10 @@ func TestHandWrittenPVProtectsTheVolumeThatItLeadsInto(t *testing.T) {
 		"nfs below it":           {shortened, nfs("/export/pvc-0b1c/logs").Obj(), isKept},
 		"CSI below it":           {shortened, withAttributes(byHand("static"), "server", "nas", "share", "/export/pvc-0b1c/logs"), isKept},
 
-		"Delete, Bound":      {disk, share(byHand("static").Policy(reclaim)), isWaiting},
-		"Delete, Available":  {disk, share(byHand("static").Policy(reclaim).Phase(corev1.VolumeAvailable)), isWaiting},
-		"nfs, Delete, Bound": {own, nfs("/export/" + pvA + "/logs").Policy(reclaim).Obj(), isWaiting},
+		"Delete, Bound":                {disk, share(byHand("static").Policy(reclaim)), isWaiting},
+		"Delete, Available":            {disk, share(byHand("static").Policy(reclaim).Phase(corev1.VolumeAvailable)), isWaiting},
+		"Delete, with a unique handle": {disk, share(byHand("static").Policy(reclaim).Handle("group#account#" + pvA + "-ns2")), isWaiting},
+		"nfs, Delete, Bound":           {own, nfs("/export/" + pvA + "/logs").Policy(reclaim).Obj(), isWaiting},
 
 		"Delete, Failed":               {disk, share(byHand("static").Policy(reclaim).Phase(corev1.VolumeFailed)), isErased},
 		"nfs, Delete, Failed":          {own, nfs("/export/" + pvA + "/logs").Policy(reclaim).Phase(corev1.VolumeFailed).Obj(), isErased},
@@ -375,6 +385,21 @@ func TestTenantHoldsNoVolumeByTheNameOfAPVC(t *testing.T) {
 		// This is the price of keeping inner volumes. The tenant's own directory comes to no harm either.
 		"the name of a top directory": {inSubDir(provisioned(uuidA), "team"), inSubDir(tenant(), "team/a"), isKept},
 	})
+}
+
+func TestTenantHoldsNoVolumeThroughAShortenedName(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]fate{"pvc-1111": isErased, "pvc-copy": isKept} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.configure = func(s *kit.Setup) { s.Settings.VolumeNameUUIDLength = 4 }
+				victim := inSubDir(provisioned(uuidA), pvA)
+				w.add(victim, inSubDir(released(name).Phase(corev1.VolumeBound).Policy(retain), "tenant/"+pvA))
+				w.start()
+				w.wantFate(victim, want, name)
+			})
+		})
+	}
 }
 
 func TestWaitForAHandWrittenPVEnds(t *testing.T) {

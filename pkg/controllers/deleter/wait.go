@@ -81,7 +81,7 @@ func gaugeStatusOfWait(verdict deleteguard.Verdict, inDelay bool) gaugeStatus {
 }
 
 // subscribeToTwin arranges for pv to be queued when the twin that it waits for changes, if there is
-// one. A twin is another volume with the same handle or directory.
+// one. A twin is another volume with the same handle or directory, or one inside the volume.
 func (c *Controller) subscribeToTwin(pv *corev1.PersistentVolume, judged judgement) {
 	if judged.Twin == nil || judged.Twin.PV == nil {
 		return

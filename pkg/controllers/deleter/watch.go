@@ -18,7 +18,7 @@ import (
 
 // This file has the informer event handlers, which fill the workqueues. In each handler, the old
 // object is nil after an add, and the new one is nil after a delete. A twin of a PersistentVolume
-// (PV) is another PV with the same handle or directory.
+// (PV) is another PV with the same handle or directory, or one inside its volume.
 
 // onPV queues a PV of this driver that has to be deleted or changed, and the PVs that wait for it.
 // With --node-deployment, it doesn't queue the deletions of other nodes.

@@ -29,11 +29,11 @@ func (o Objects) KeptBecause(v provisioning.BackingVolume, now time.Time) error 
 }
 
 // IsInside reports whether other has a PV inside the volume v. It doesn't say whether that PV still counts.
-func IsInside(other, v provisioning.BackingVolume) bool {
+func IsInside(s provisioning.Settings, other, v provisioning.BackingVolume) bool {
 	if other.Name == v.Name || v.Directory.IsLeftAlone() {
 		return false
 	}
-	return isInnerVolume(other, v) || leadsInto(other, v)
+	return isInnerVolume(other, v) || leadsInto(s, other, v)
 }
 
 // isInnerVolume reports whether other was provisioned in a subdirectory of v. The annotation is enough
@@ -45,16 +45,19 @@ func isInnerVolume(other, v provisioning.BackingVolume) bool {
 }
 
 // leadsInto reports whether somebody has written the PV of other to reach the files of v.
-func leadsInto(other, v provisioning.BackingVolume) bool {
+func leadsInto(s provisioning.Settings, other, v provisioning.BackingVolume) bool {
 	isHandWritten := directory.IsHandWritten(other.PV) || directory.IsRenamedCopy(other.PV, v.Name)
-	return isHandWritten && (v.Directory.Contains(other.Directory) || other.Directory.HasUUIDOf(v.Name, v.Handle))
+	// With --volume-name-uuid-length, a provisioned PV can look hand-written, although a tenant has named its path.
+	mayBeProvisioned := directory.NamesProvisioner(other.PV) && s.LooksShortened(other.Name)
+	hasUUID := !mayBeProvisioned && other.Directory.HasUUIDOf(v.Name, v.Handle)
+	return isHandWritten && (hasUUID || v.Directory.Contains(other.Directory))
 }
 
 // twinsInside returns the PVs inside the volume. It stops at the first that keeps the volume, because a
 // directory may contain all volumes of the cluster.
 func (o Objects) twinsInside(f *PVFacts) (twins []*Twin) {
 	for other := range o.Inside(f.Volume) {
-		if !IsInside(other, f.Volume) {
+		if !IsInside(f.Settings, other, f.Volume) {
 			continue
 		}
 		twin := o.twin(other, f.Now)
@@ -93,7 +96,7 @@ func noPVLeadsInto(f *PVFacts) Verdict { return f.keepOrAwait(f.longestStaying(i
 func (f *PVFacts) needsFiles(twin *Twin) bool {
 	phase := twin.PV.Status.Phase
 	switch {
-	case f.Volume.Directory.Known && !HasOwnDirectory(f.Volume):
+	case isInReusedDirectory(f.Volume):
 		// In a reused directory, a forgotten PV would keep the old files for each later PVC.
 		return phase == corev1.VolumeBound
 	case twin.Directory.Family == directory.StaticNFS:

@@ -9,6 +9,16 @@ import (
 // that no other PVC can get it. It is false for a volume that has no directory. v must have a PV.
 func HasOwnDirectory(v provisioning.BackingVolume) bool {
 	// The path alone can mislead, because a PVC or a fixed directory can be named after a PV.
-	classReuses := v.Class != nil && directory.ReusedBy(v.Class.Parameters) != ""
-	return v.Directory.Known && !mayBeReused(v) && !classReuses
+	return v.Directory.Known && !mayBeReused(v) && !classReuses(v)
+}
+
+// isInReusedDirectory reports whether later PVCs are likely to get the directory of v. That is not so for
+// the directory of an ordinary volume whose PV was recreated under another name.
+func isInReusedDirectory(v provisioning.BackingVolume) bool {
+	hasSharedName := mayBeReused(v) && !v.Directory.IsNamedAfterAVolume()
+	return hasSharedName || (v.Directory.Known && classReuses(v))
+}
+
+func classReuses(v provisioning.BackingVolume) bool {
+	return v.Class != nil && directory.ReusedBy(v.Class.Parameters) != ""
 }

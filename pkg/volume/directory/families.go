@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
 // These StorageClass parameters and volume attributes name the directory in which a CSI driver keeps a
@@ -33,10 +34,11 @@ const (
 	keyFileSystem = "fileSystemId"
 	keyBasePath   = "basePath"
 
-	// SeaweedFS (path) and CubeFS.
-	keyPath    = "path"
-	keyVolName = "volName"
-	keyMasters = "masterAddr"
+	// SeaweedFS (path and parentDir) and CubeFS.
+	keyPath      = "path"
+	keyParentDir = "parentDir"
+	keyVolName   = "volName"
+	keyMasters   = "masterAddr"
 
 	// Hand-written volumes of other drivers, such as CephFS and JuiceFS.
 	keyRootPath = "rootPath"
@@ -218,7 +220,7 @@ func ReadsAttribute(key string) bool {
 	read := [...]string{
 		keyServer, keySource, keyShare, keySubDir, keyOnDelete,
 		keyShareName, keyContainerName, keyAccount, keyPath, keyVolName, keyMasters,
-		keyRootPath, keySubPath,
+		keyParentDir, keyRootPath, keySubPath,
 	}
 	return slices.ContainsFunc(read[:], func(known string) bool { return strings.EqualFold(key, known) })
 }
@@ -231,10 +233,22 @@ func azureOfPV(pv *corev1.PersistentVolume) Directory {
 	}
 	// The attribute may still have its placeholders, but the handle (group#account#share#…) names the
 	// share that DeleteVolume erases.
-	if account, erased := shareInHandle(pv.Spec.CSI.VolumeHandle); erased != "" {
-		return azureShare(pv, account, erased)
+	account, erased := shareInHandle(pv.Spec.CSI.VolumeHandle)
+	switch {
+	case erased == "":
+		return usedDirectory(Azure, attributes.get(keyAccount), share)
+	case !strings.EqualFold(share, erased) && mountsOtherShare(pv, share):
+		return usedDirectory(Azure, cmp.Or(attributes.get(keyAccount), account), share)
 	}
-	return usedDirectory(Azure, attributes.get(keyAccount), share)
+	return azureShare(pv, account, erased)
+}
+
+// mountsOtherShare reports whether a PV counts by the share in its attribute although its handle names
+// another, as when people add a suffix to make the handle unique. The handle still decides if the PV may
+// get a DeleteVolume call, unless the attribute is clearly the name of another volume.
+func mountsOtherShare(pv *corev1.PersistentVolume, share string) bool {
+	isRetained := pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
+	return MayBeHandWritten(pv) && !strings.Contains(share, "${") && (isRetained || volume.UUIDAtEnd(share) != "")
 }
 
 // shareInHandle reads a handle of the form group#account#share#…. share is empty for any other form.
@@ -303,7 +317,7 @@ func namedVolume(v values, name string) Directory {
 func filerOfPV(pv *corev1.PersistentVolume) Directory {
 	attribute := values(pv.Spec.CSI.VolumeAttributes).get(keyPath)
 	if attribute == "" {
-		return Directory{}
+		return belowParentDir(pv.Spec.CSI)
 	}
 	if normalized(attribute) == normalized(pv.Spec.CSI.VolumeHandle) {
 		d := knownDirectory(Filer, "", attribute)
@@ -318,6 +332,16 @@ func filerOfPV(pv *corev1.PersistentVolume) Directory {
 		return Directory{}
 	}
 	return usedDirectory(Filer, "", attribute)
+}
+
+// belowParentDir returns the directory of an ordinary SeaweedFS volume, which is its handle. It matters
+// only because it can be inside the directory of a volume with a path.
+func belowParentDir(source *corev1.CSIPersistentVolumeSource) Directory {
+	parent := values(source.VolumeAttributes).get(keyParentDir)
+	if parent == "" || !strings.HasPrefix(source.VolumeHandle, parent) {
+		return Directory{}
+	}
+	return usedDirectory(Filer, "", source.VolumeHandle)
 }
 
 // knownDirectory is like usedDirectory, for a directory that the driver creates and deletes.

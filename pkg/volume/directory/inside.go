@@ -3,7 +3,6 @@ package directory
 import (
 	"slices"
 	"strings"
-	"uuid"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -15,9 +14,6 @@ import (
 // that in two ways: it is below the volume's directory, or it has an element with the volume's UUID.
 // An index finds such PVs by storing each under its Enclosures, and looking up those of the volume.
 
-// uuidLength is the length of a UUID, including its dashes.
-const uuidLength = 36
-
 // cephPrefix begins the handles of ceph-csi, which end in the UUID of the volume's directory. The
 // handles of other drivers can end in the UUID of something that volumes share, such as a pool.
 const cephPrefix = "0001-"
@@ -26,7 +22,7 @@ const cephPrefix = "0001-"
 // still recognized after it has moved to another PVC, if its name has the whole UID of the first.
 func IsHandWritten(pv *corev1.PersistentVolume) bool {
 	// The annotation alone proves nothing, because it is often copied into a hand-written PV.
-	hasMoved := NamesProvisioner(pv) && uuidAtEnd(pv.Name) != ""
+	hasMoved := NamesProvisioner(pv) && volume.UUIDAtEnd(pv.Name) != ""
 	return !hasMoved && MayBeHandWritten(pv)
 }
 
@@ -38,8 +34,8 @@ func MayBeHandWritten(pv *corev1.PersistentVolume) bool {
 // IsRenamedCopy reports whether a PV has the UUID of another PV's name. With a copied annotation, it looks
 // provisioned, but no provisioner uses a UID twice, and no tenant can choose one.
 func IsRenamedCopy(pv *corev1.PersistentVolume, ofName string) bool {
-	id := uuidAtEnd(ofName)
-	return id != "" && id == uuidAtEnd(pv.Name) && MayBeHandWritten(pv)
+	id := volume.UUIDAtEnd(ofName)
+	return id != "" && id == volume.UUIDAtEnd(pv.Name) && MayBeHandWritten(pv)
 }
 
 // NamesProvisioner reports whether an annotation of the PV says that a provisioner has created it.
@@ -70,6 +66,9 @@ func (d Directory) HasUUIDOf(pvName, handle string) bool {
 	return slices.ContainsFunc(appendUUIDsInPath(nil, d.Path), func(id string) bool { return slices.Contains(ofVolume, id) })
 }
 
+// IsNamedAfterAVolume reports whether the last element of the path ends in a UUID.
+func (d Directory) IsNamedAfterAVolume() bool { return volume.UUIDAtEnd(d.Path) != "" }
+
 // Enclosures returns the keys under which to index a PV with this directory: the parents of its path,
 // each with a final slash, and the UUIDs in it if the PV may be hand-written. It needs only the fields
 // Family and Path.
@@ -98,11 +97,11 @@ func (d Directory) KeysOfVolume(pvName, handle string) (keys []string) {
 }
 
 func appendUUIDsOfVolume(ids []string, pvName, handle string) []string {
-	if id := uuidAtEnd(pvName); id != "" {
+	if id := volume.UUIDAtEnd(pvName); id != "" {
 		ids = append(ids, id)
 	}
-	if strings.HasPrefix(handle, cephPrefix) && uuidAtEnd(handle) != "" {
-		ids = append(ids, uuidAtEnd(handle))
+	if strings.HasPrefix(handle, cephPrefix) && volume.UUIDAtEnd(handle) != "" {
+		ids = append(ids, volume.UUIDAtEnd(handle))
 	}
 	return ids
 }
@@ -111,21 +110,9 @@ func appendUUIDsOfVolume(ids []string, pvName, handle string) []string {
 // count as dashes, because some storage systems allow no dash in a name.
 func appendUUIDsInPath(ids []string, dirPath string) []string {
 	for element := range strings.SplitSeq(strings.ReplaceAll(dirPath, "_", "-"), "/") {
-		if id := uuidAtEnd(element); id != "" && strings.HasSuffix(element, "-"+id) {
-			ids = append(ids, id)
+		if id := volume.UIDIn(element); id != "" {
+			ids = append(ids, string(id))
 		}
 	}
 	return ids
-}
-
-// uuidAtEnd returns the UUID that ends a name, or "" if there is none.
-func uuidAtEnd(name string) string {
-	if len(name) < uuidLength {
-		return ""
-	}
-	id := name[len(name)-uuidLength:]
-	if _, err := uuid.Parse(id); err != nil {
-		return ""
-	}
-	return id
 }
