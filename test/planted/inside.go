@@ -20,7 +20,7 @@ var insideFaults = []coreFault{
 	// What keeps too little.
 	{"RootOfAServerErased", wholeExports, fileServer, `return found && normalized(field) == ""`, unmet},
 	{"AttributeRetainsAnExport", wholeExports, fileServer, "!handleSays(source, onDeleteRetain)", "$ANCHOR && !($ON && dir.Retains)"},
-	{"ShortenedNameHidesAVolume", innerVolumes, insideGuards, "directory.NamesProvisioner(other.PV)", unmet},
+	{"ShortenedNameHidesAVolume", innerVolumes, insideGuards, "isProvisioned := directory.NamesProvisioner(other.PV)", unmet},
 	{"InnerVolumeNotListed", innerVolumes, "pkg/cluster/lookup/sharing.go", "if err != nil || listed == nil", "$ANCHOR || $ON"},
 	{"ParentDirIgnored", innerVolumes, families, `parent == ""`, "$ANCHOR || $ON"},
 	{"MountedShareIgnored", handWritten, families, "&& mountsOtherShare(pv, share)", unmet},
