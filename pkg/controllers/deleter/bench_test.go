@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	corev1 "k8s.io/api/core/v1"
+	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/apimachinery/pkg/watch"
 	clienttesting "k8s.io/client-go/testing"
@@ -127,6 +128,42 @@ func BenchmarkDelayedDeletions(b *testing.B) {
 		lists += count("list", "persistentvolumeclaims")
 	}
 	b.ReportMetric(float64(lists)/float64(b.N), "lists")
+}
+
+// BenchmarkDeletionBesideNFSVolumes measures the CPU time of a deletion in a cluster with 50,000 volumes in one export.
+func BenchmarkDeletionBesideNFSVolumes(b *testing.B) {
+	volumes := 50_000
+	if testing.Short() {
+		volumes = 500
+	}
+	inPhase := func(n int, phase corev1.PersistentVolumePhase) *corev1.PersistentVolume {
+		uuid := fmt.Sprintf("01234567-89ab-cdef-0123-%012d", n)
+		return inSubDir(provisioned(uuid).Phase(phase), fmt.Sprintf("team-%d/pvc-%s", n%500, uuid))
+	}
+	client := fakeapi.New()
+	for n := range volumes {
+		check(b, client.Tracker().Add(inPhase(n, corev1.VolumeBound)))
+	}
+	removed := make(chan struct{}, 1)
+	client.PrependReactor("patch", "persistentvolumes", func(clienttesting.Action) (bool, apiruntime.Object, error) {
+		removed <- struct{}{} // The only patch is that of the finalizer.
+		return false, nil, nil
+	})
+	defer runUntil(b, benchSetup(b, client), func() bool { return true })()
+
+	next := volumes
+	deleteOne := func() {
+		check(b, client.Tracker().Add(inPhase(next, corev1.VolumeReleased)))
+		next++
+		<-removed
+	}
+	deleteOne() // This ends only after the handlers have seen all other volumes.
+	runtime.GC()
+	before := cpuTime(b)
+	for b.Loop() {
+		deleteOne()
+	}
+	b.ReportMetric(float64((cpuTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }
 
 // benchSetup returns a setup whose caches are filled.

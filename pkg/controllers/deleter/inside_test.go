@@ -3,6 +3,7 @@ package deleter
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -500,4 +501,46 @@ func TestKeepingAParentReadsOnlyOneOfItsVolumes(t *testing.T) {
 		w.wantFate(outer, isKept, "inner-0")
 		w.wantRequests(2, "get", "persistentvolumes")
 	})
+}
+
+func TestOrdinaryVolumeOfEachFamilyNeedsNoFurtherRequest(t *testing.T) {
+	t.Parallel()
+	for name, describe := range map[string]func(b *fixture.PVBuilder, name, uuid string) *corev1.PersistentVolume{
+		"a disk": func(b *fixture.PVBuilder, _, _ string) *corev1.PersistentVolume { return b.Obj() },
+		"Ceph": func(b *fixture.PVBuilder, _, uuid string) *corev1.PersistentVolume {
+			return b.Handle("0001-" + uuid).Obj()
+		},
+		"NFS": func(b *fixture.PVBuilder, name, _ string) *corev1.PersistentVolume { return inSubDir(b, "k8s/"+name) },
+		"SMB": func(b *fixture.PVBuilder, name, _ string) *corev1.PersistentVolume {
+			return withAttributes(b.Handle("nas/export#"+name+"##"), "source", "//nas/export", "subdir", name)
+		},
+		"Azure": func(b *fixture.PVBuilder, name, _ string) *corev1.PersistentVolume {
+			return b.Handle("g#a#" + name + "###ns").Obj()
+		},
+		"SeaweedFS": func(b *fixture.PVBuilder, name, _ string) *corev1.PersistentVolume {
+			return withAttributes(b.Handle("/buckets/"+name), "parentDir", "/buckets")
+		},
+		"CubeFS": func(b *fixture.PVBuilder, name, _ string) *corev1.PersistentVolume {
+			return withAttributes(b.Handle(name), "volName", name, "masterAddr", "master")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				volume := describe(provisioned(uuidA), pvA, uuidA)
+				w.add(volume, describe(provisioned(uuidB).Phase(corev1.VolumeBound), pvB, uuidB))
+				w.start()
+				w.wantFate(volume, isErased, "")
+
+				var got []string
+				for _, action := range w.client.Actions() {
+					got = append(got, action.GetVerb()+" "+action.GetResource().Resource)
+				}
+				slices.Sort(got)
+				want := []string{"delete persistentvolumes", "get persistentvolumeclaims", "get persistentvolumes", "patch persistentvolumes"}
+				if !slices.Equal(got, want) {
+					w.Errorf("requests %q, want %q", got, want)
+				}
+			})
+		})
+	}
 }
