@@ -1,9 +1,8 @@
 package provisioning
 
 import (
-	"strings"
-
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"

@@ -171,7 +171,7 @@ var otherFaults = []fault{
 	inSweep("CachedClaimIgnored", "CacheShowsRemoval", shortcut{deleter, "cacheHasClaim", "false"}),
 	inSweep("AttachedVolumeErased", "AttachmentHolds", shortcut{guardTable, "detached", "Verdict{}"}),
 	inSweep("NamedVolumeErased", "NamingPVCHolds", shortcut{deleter, "othersAsking", "nil"}),
-	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "noDoubtfulTwin", "Verdict{}"}),
+	inSweep("MountedDirectoryErased", "NFSVolumeHolds", shortcut{guardTable, "keepOrAwait", "Verdict{}"}),
 	inSweep("FailedCallNotRetried", "FailedCallIsRetried", shortcut{provisioner, "requeue", "loop.Done()"}),
 	inSweep("RebindingOff", "Rebinds", shortcut{"pkg/provisioning/rebind", "Enabled", "false"}),
 
