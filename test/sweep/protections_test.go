@@ -120,7 +120,8 @@ func (w *world) noteSave(p *process, r *fakeapi.Request) {
 	object, err := r.Object()
 	utilruntime.Must(err)
 	v := object.(*pv)
-	if stored := w.storage[placeOf(v)]; stored != nil && v.Spec.ClaimRef != nil && w.rejectsPVs == nil {
+	isNew := pvs.get(w, v.Name) == nil // A repeat after a lost response saves nothing.
+	if stored := w.storage[placeOf(v)]; stored != nil && isNew && v.Spec.ClaimRef != nil && w.rejectsPVs == nil {
 		left := w.leftAt[v.Spec.ClaimRef.UID]
 		stored.savedForWaitingPVC = left == 0 || left > max(p.answered[v.Name], p.reads[string(pvcs)].version, p.watched(string(pvcs)))
 	}
