@@ -2,7 +2,6 @@ package directory
 
 import (
 	"cmp"
-	"path"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -84,7 +83,7 @@ func fileServerOfPV(pv *corev1.PersistentVolume) Directory {
 	subDir := attributes.get(keySubDir)
 	if !handleNames(source, subDir) {
 		host, share := mountOf(attributes)
-		return usedDirectory(FileServer, host, path.Join(share, subDir))
+		return usedDirectory(FileServer, host, share+"/"+subDir)
 	}
 	dir := onFileServer(attributes, subDir)
 	dir.Confirmed = dir.Known && OnDeleteOfPV(pv) != ""
@@ -104,12 +103,15 @@ func handleNames(source *corev1.CSIPersistentVolumeSource, subDir string) bool {
 
 // isTop reports whether subDir resolves to the top of the mount, as "/" and "." do. An empty one
 // doesn't, because the drivers replace it with the volume's name.
-func isTop(subDir string) bool { return subDir != "" && normalized(subDir) == "" }
+func isTop(subDir string) bool {
+	endsInName := !strings.HasSuffix(subDir, ".") && !strings.HasSuffix(subDir, "/") // This is the cheap, usual case.
+	return !endsInName && normalized(subDir) == ""
+}
 
 // onFileServer returns a known directory of NFS or SMB.
 func onFileServer(settings values, subDir string) Directory {
 	host, share := mountOf(settings)
-	dir := knownDirectory(FileServer, host, path.Join(share, subDir))
+	dir := knownDirectory(FileServer, host, share+"/"+subDir)
 	if isTop(subDir) {
 		dir = Directory{Family: FileServer, Host: strings.ToLower(host), Path: cmp.Or(normalized(share), "."), Known: true}
 	}
@@ -121,9 +123,9 @@ func onFileServer(settings values, subDir string) Directory {
 }
 
 // mountOf returns what the driver mounts. NFS has a server and a share, and the source of SMB has the
-// form //server/share.
+// form //server/share. share isn't normalized.
 func mountOf(settings values) (host, share string) {
 	source := strings.TrimLeft(strings.ReplaceAll(settings.get(keySource), `\`, "/"), "/")
 	host, pathInSource, _ := strings.Cut(source, "/")
-	return cmp.Or(strings.Trim(settings.get(keyServer), "/"), host), path.Join(pathInSource, settings.get(keyShare))
+	return cmp.Or(strings.Trim(settings.get(keyServer), "/"), host), pathInSource + "/" + settings.get(keyShare)
 }
