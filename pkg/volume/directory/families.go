@@ -362,10 +362,10 @@ func usedDirectory(kind Family, host, dirPath string) Directory {
 
 // normalized resolves the dots in a path, and removes the slashes at its ends.
 func normalized(dirPath string) string {
-	if dirPath == "" {
-		return ""
+	if !strings.HasPrefix(dirPath, "/") {
+		dirPath = "/" + dirPath
 	}
-	return path.Clean("/" + dirPath)[1:]
+	return path.Clean(dirPath)[1:]
 }
 
 // values are parameters or volume attributes.

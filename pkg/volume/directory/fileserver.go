@@ -127,5 +127,9 @@ func onFileServer(settings values, subDir string) Directory {
 func mountOf(settings values) (host, share string) {
 	source := strings.TrimLeft(strings.ReplaceAll(settings.get(keySource), `\`, "/"), "/")
 	host, pathInSource, _ := strings.Cut(source, "/")
-	return cmp.Or(strings.Trim(settings.get(keyServer), "/"), host), pathInSource + "/" + settings.get(keyShare)
+	share = settings.get(keyShare)
+	if pathInSource != "" {
+		share = strings.TrimSuffix(pathInSource+"/"+share, "/")
+	}
+	return cmp.Or(strings.Trim(settings.get(keyServer), "/"), host), share
 }
