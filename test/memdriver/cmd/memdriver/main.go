@@ -94,6 +94,7 @@ func addHabitFlags(flags *pflag.FlagSet, h *memdriver.Habits) {
 	flags.BoolVar(&h.DirectoryAttributes, "directory-attributes", false, "return the parameters as attributes, with the directory filled in")
 	flags.BoolVar(&h.HandleNamesAccount, "handle-names-account", false, "make such directories shares of an account, with IDs like group#account#share##name#namespace")
 	flags.BoolVar(&h.HandleIsDirectory, "handle-is-directory", false, "use the directory of such a volume as its ID")
+	flags.BoolVar(&h.NestedDirectories, "nested-directories", false, "make such directories paths in one export, so that DeleteVolume also erases those below its own")
 	flags.BoolVar(&h.HandleHidesDirectory, "handle-hides-directory", false, "make such volumes access points, with IDs that tell neither directory nor name")
 	flags.BoolVar(&h.DeleteKeepsDirectory, "delete-keeps-directory", false, "let DeleteVolume remove only its own volume, and no file")
 	flags.BoolVar(&h.SecondDeleteFails, "second-delete-fails", false, "fail DeleteVolume if the directory is gone")
