@@ -20,6 +20,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 const (
@@ -122,7 +123,7 @@ func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p
 func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) (verb string, err error) {
 	verb = verbGet
 	var outdated bool
-	_, err = update(ctx, client.CoreV1().PersistentVolumes(), p.PV, p.UID,
+	_, err = update(ctx, managedPVs{client.CoreV1().PersistentVolumes(), p.fieldManager()}, p.PV, p.UID,
 		func(live *corev1.PersistentVolume) (changed bool) {
 			verb = verbUpdate // The GET has succeeded.
 			if outdated = p.ResourceVersion != "" && live.ResourceVersion != p.ResourceVersion; outdated {
@@ -138,6 +139,16 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 		return verb, apierrors.NewConflict(PVResource(), p.PV, errors.New("it has been changed"))
 	}
 	return verb, err
+}
+
+// managedPVs is a client whose updates name a field manager.
+type managedPVs struct {
+	typedClient[*corev1.PersistentVolume]
+	manager string
+}
+
+func (c managedPVs) Update(ctx context.Context, pv *corev1.PersistentVolume, _ metav1.UpdateOptions) (*corev1.PersistentVolume, error) {
+	return c.typedClient.Update(ctx, pv, metav1.UpdateOptions{FieldManager: c.manager})
 }
 
 func (f *PVFinalizers) method() finalizerMethod {
@@ -191,12 +202,23 @@ type FinalizerPatch struct {
 	DeleteDelay string
 	// Directory, if set, is likewise written to wellknown.AnnDirectory.
 	Directory string
+	// Shield, if set, adds or removes the shield in the same request. It needs ResourceVersion.
+	Shield shield.Change
 }
 
-func (p FinalizerPatch) annotations() map[string]string {
-	annotations := map[string]string{wellknown.AnnDeleteDelay: p.DeleteDelay, wellknown.AnnDirectory: p.Directory}
-	maps.DeleteFunc(annotations, func(_, value string) bool { return value == "" })
+func (p FinalizerPatch) annotations() shield.Change {
+	annotations := shield.Change{wellknown.AnnDeleteDelay: &p.DeleteDelay, wellknown.AnnDirectory: &p.Directory}
+	maps.DeleteFunc(annotations, func(_ string, value *string) bool { return *value == "" })
+	maps.Copy(annotations, p.Shield)
 	return annotations
+}
+
+// fieldManager returns the manager for the write, or "" for the default.
+func (p FinalizerPatch) fieldManager() string {
+	if p.Shield != nil {
+		return shield.FieldManager
+	}
+	return ""
 }
 
 // apply changes pv, which must not be from a cache, and reports whether there was anything to change.
@@ -208,11 +230,9 @@ func (p FinalizerPatch) apply(pv *corev1.PersistentVolume) (changed bool) {
 	default:
 		pv.Finalizers, changed = AddFinalizer(pv.Finalizers, p.Finalizer)
 	}
-	for key, value := range p.annotations() {
-		changed = changed || pv.Annotations[key] != value
-		metav1.SetMetaDataAnnotation(&pv.ObjectMeta, key, value)
-	}
-	return changed
+	before := pv.Annotations
+	pv.Annotations = p.annotations().AppliedTo(pv).Annotations
+	return changed || !maps.Equal(before, pv.Annotations)
 }
 
 // PatchPVFinalizer applies p with a PATCH, so that it doesn't overwrite other changes. If the
@@ -227,7 +247,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	// If the caller has set a resource version, a conflict is the caller's to handle.
 	retriable := func(err error) bool { return apierrors.IsConflict(err) && p.ResourceVersion == "" && ctx.Err() == nil }
 	err = retry.OnError(conflictBackoff, retriable, func() error {
-		_, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{})
+		_, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{FieldManager: p.fieldManager()})
 		// If the UID differs, the API server responds with Invalid, or in old versions with Conflict.
 		// Conflict can also mean that concurrent writes have exhausted the server's retries. So after
 		// Invalid, or a Conflict that p.ResourceVersion doesn't explain, a read checks the UID.

@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // pv is the informer transform that shrinks a PersistentVolume before it is cached. A PV of this driver
@@ -127,7 +128,7 @@ var neededAnnotations = append(deleteguard.Annotations(),
 // also includes a hand-written PV for a volume of the in-tree plugin, which may prevent a deletion.
 func (t *trimmer) isOwnPV(pv *corev1.PersistentVolume) bool {
 	return (pv.Spec.CSI != nil && t.isOwnName(pv.Spec.CSI.Driver)) ||
-		t.isOwnName(pv.Annotations[wellknown.AnnProvisionedBy]) ||
+		t.isOwnName(shield.Provisioner(pv)) ||
 		t.isOwnName(pv.Annotations[wellknown.AnnMigratedTo]) ||
 		t.handle(pv) != ""
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/topology"
 )
 
@@ -143,7 +144,7 @@ func (s Settings) buildPV(plan *Plan, vol *csi.Volume) *corev1.PersistentVolume 
 func pvAnnotations(plan *Plan) map[string]string {
 	annotations := make(map[string]string, len(plan.Annotations)+5)
 	maps.Copy(annotations, plan.Annotations)
-	annotations[wellknown.AnnProvisionedBy] = plan.Class.Provisioner
+	shield.SetProvisioner(annotations, plan.Class.Provisioner)
 	if dir := directory.Annotation(plan.Request.GetParameters()); dir != "" {
 		annotations[wellknown.AnnDirectory] = dir
 	}

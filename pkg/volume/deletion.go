@@ -10,6 +10,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // Owned reports whether the driver is responsible for deleting the PersistentVolume. inTree is the
@@ -24,7 +25,7 @@ func Owned(pv *corev1.PersistentVolume, driver, inTree string) bool {
 		return false
 	}
 
-	provisioner, hasProvisioner := pv.Annotations[wellknown.AnnProvisionedBy]
+	provisioner, hasProvisioner := shield.LookupProvisioner(pv)
 	return (!hasProvisioner && pv.Spec.CSI != nil) ||
 		isOurs(provisioner) || isOurs(pv.Annotations[wellknown.AnnMigratedTo])
 }

@@ -9,6 +9,14 @@ const AnnLastHolder = "provisioner.storage.kubernetes.io/last-holder"
 // PV's copy and the flag applies.
 const AnnDeleteDelay = "provisioner.storage.kubernetes.io/delete-delay"
 
+// ShieldPrefix begins the value of AnnProvisionedBy while a volume waits for its delete delay. It can't be
+// a suffix, because kube-controller-manager fails a PV whose unknown provisioner begins with kubernetes.io/.
+const ShieldPrefix = "delete-delay.csi-provisioner/"
+
+// AnnIntact on a PV is PV_UID/CLAIM_UID if the sidecar knows that no deletion began between the release
+// and the shield. It counts only while both UIDs match.
+const AnnIntact = "provisioner.storage.kubernetes.io/intact"
+
 // AnnTemporaryOwners on a StorageClass lists the kinds of controllers whose PVCs get no delete
 // delay, such as "Pod,DataUpload,ReplicationSource".
 const AnnTemporaryOwners = "provisioner.storage.kubernetes.io/temporary-owners"

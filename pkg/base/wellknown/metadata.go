@@ -27,7 +27,8 @@ const (
 
 // Annotations of PVs.
 const (
-	// AnnProvisionedBy is the provisioner of the StorageClass of a PV.
+	// AnnProvisionedBy is the provisioner of the StorageClass of a PV. While the volume waits for its delete
+	// delay, the value has the prefix delete-delay.csi-provisioner/, so that external-provisioner ignores the PV.
 	AnnProvisionedBy = storagehelpers.AnnDynamicallyProvisioned
 	// These annotations name the Secret for DeleteVolume. Both are set on every provisioned PV, and
 	// are empty if there is no Secret.

@@ -3,6 +3,7 @@ package lookup
 import (
 	"context"
 	"iter"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -68,6 +69,18 @@ func (r *Reader) Inside(vol provisioning.BackingVolume) iter.Seq[provisioning.Ba
 			}
 		}
 	}
+}
+
+// Enclosing returns the cached volumes whose deletion may erase a parent of the directory of vol.
+func (r *Reader) Enclosing(vol provisioning.BackingVolume) (found []provisioning.BackingVolume) {
+	for parent := vol.Directory; parent.Path != "" && parent.Path != "."; {
+		parent.Path = path.Dir(parent.Path)
+		erasesParent := func(other provisioning.BackingVolume) bool {
+			return other.Directory.MayErase(parent) && !other.Directory.IsLeftAlone()
+		}
+		found = append(found, r.volumesOf(r.Cache.PVsByPath(parent.Path), erasesParent)...)
+	}
+	return found
 }
 
 // ListedInside returns the PersistentVolumes inside vol that Inside may miss or have in an outdated

@@ -9,6 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // deleteVolume calls the CSI driver's DeleteVolume and removes the PersistentVolume (PV). Before the
@@ -43,7 +44,8 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 		return c.actWithoutDeleting(ctx, prepared, live), false
 	}
 
-	// The mark is an annotation that keeps a recreated PVC from getting the volume back.
+	// The mark is an annotation that keeps a recreated PVC from getting the volume back. Its patch
+	// also removes the shield.
 	livePV := prepared.objects.pv
 	if live.facts.NeedsMark() {
 		var err error
@@ -51,6 +53,9 @@ func (c *Controller) callIfConfirmed(ctx context.Context, prepared *preparedAtte
 		if err != nil {
 			return c.handleVolumeError(ctx, prepared.pv, err), false
 		}
+	}
+	if shield.Has(livePV) {
+		return c.handleVolumeError(ctx, prepared.pv, c.removeShield(ctx, livePV)), false
 	}
 	cacheHasMark := c.awaitMark(ctx, livePV)
 	if !cacheHasMark {

@@ -21,6 +21,7 @@
 //   - twins.go: a twin, which is another volume with the same handle or directory, has the data.
 //     The PV is then removed without a call. live_twins.go reads the twins from the API server.
 //   - mark.go: a recreated PVC could get the volume back, so the PV is marked before the call.
+//   - shield.go: the PV was hidden from external-provisioner during its delete delay.
 //   - lag.go: the cache still has the volume's PVC, or the deletion is late and the caches may be stale.
 //   - stamp.go: a new PVC could get the same directory or handle, so the call is recorded on the PV.
 //   - retry.go: a request or the call has failed.

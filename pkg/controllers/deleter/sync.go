@@ -73,6 +73,9 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if err := c.awaitCaches(ctx, pv, cached); err != nil {
 		return c.handleLag(ctx, pv, err)
 	}
+	if !c.protector.BeginDeletion(pv) {
+		return loop.RequeueAfter(pollInterval)
+	}
 	return c.readAndAct(ctx, pv, cached)
 }
 

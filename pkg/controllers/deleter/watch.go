@@ -87,7 +87,7 @@ func (c *Controller) noteRelease(oldPV, newPV *corev1.PersistentVolume) {
 	if isRecent := oldPV != nil && c.wasReleasedSinceStart(newPV); isRecent || c.workers == 0 {
 		c.deletions.Idle(newPV.UID)
 	}
-	c.protector.OnRelease(oldPV, newPV)
+	c.protector.OnRelease(oldPV, newPV, c.isIntact(oldPV, newPV))
 	c.states.update(newPV.UID, newPV.Name, func(s *state) {
 		s.releaseState = releaseState{seenAt: time.Now()}
 		s.gaugeStatus = inProgress

@@ -8,8 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	csitranslation "k8s.io/csi-translation-lib"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file names the CSI driver of a PersistentVolume, a claim or a provisioner. An in-tree volume
@@ -26,7 +26,7 @@ func VolumeDriver(pv *corev1.PersistentVolume) string {
 	}
 
 	// The name is empty if the provisioner is not a migrated in-tree plugin.
-	migrated, _ := csitranslation.New().GetCSINameFromInTreeName(pv.Annotations[wellknown.AnnProvisionedBy])
+	migrated, _ := csitranslation.New().GetCSINameFromInTreeName(shield.Provisioner(pv))
 	return cmp.Or(migrated, NoDriver)
 }
 
@@ -68,5 +68,5 @@ func (inv *Inventory) NoteVolume(pv *corev1.PersistentVolume) {
 	if inv.nonCSIProvisioners == nil {
 		inv.nonCSIProvisioners = sets.New[string]()
 	}
-	inv.nonCSIProvisioners.Insert(pv.Annotations[wellknown.AnnProvisionedBy])
+	inv.nonCSIProvisioners.Insert(shield.Provisioner(pv))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file finds pods that cannot be scheduled because no node can reach two of their volumes
@@ -218,7 +219,7 @@ func (m Mount) wasProvisionedForClaim() bool {
 	}
 	// The name of a volume need not contain the UID, so its age counts too. A static volume may
 	// also be younger than its PVC, but has no provisioner.
-	hasProvisioner := m.PV.Annotations[wellknown.AnnProvisionedBy] != ""
+	hasProvisioner := shield.Provisioner(m.PV) != ""
 	return hasProvisioner && CreatedAt(m.PV).After(m.Claim.CreationTimestamp.Time)
 }
 

@@ -12,10 +12,10 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file compares a PVC with the existing, unbound PersistentVolumes. A near miss is a
@@ -134,7 +134,7 @@ func (c *Cluster) unboundPVs() []*corev1.PersistentVolume {
 
 	c.unboundPVCache = []*corev1.PersistentVolume{}
 	for _, pv := range c.PVs {
-		isStatic := pv.Annotations[wellknown.AnnProvisionedBy] == ""
+		isStatic := shield.Provisioner(pv) == ""
 		isReleasedStatic := isStatic && pv.Status.Phase == corev1.VolumeReleased
 		isUnbound := isReleasedStatic || pv.Status.Phase == corev1.VolumeAvailable
 		if isUnbound && pv.DeletionTimestamp == nil {

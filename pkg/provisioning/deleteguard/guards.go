@@ -12,6 +12,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // The command explain refers to these guards by name. It prints the type of every guard, so each is API.
@@ -51,7 +52,7 @@ var guards = slices.Concat(
 	[]guard{{
 		kind: DriverMatches, statement: "the PersistentVolume belongs to this driver",
 		action: Ignore, notForTwins: true, appliesToCleanup: true, judge: driverMatches,
-		annotations: []string{wellknown.AnnProvisionedBy, wellknown.AnnMigratedTo},
+		annotations: shield.Annotations(),
 	}},
 	releaseGuards(),
 	[]guard{
@@ -168,7 +169,7 @@ func driverMatches(f *PVFacts) Verdict {
 	if f.Settings.OursPV(pv) {
 		return Verdict{}
 	}
-	switch provisioner, isProvisioned := pv.Annotations[wellknown.AnnProvisionedBy]; {
+	switch provisioner, isProvisioned := shield.LookupProvisioner(pv); {
 	case isProvisioned && !f.Settings.Serves(provisioner):
 		return Verdict{Cause: fmt.Errorf("it was provisioned by %q, and this is driver %q", provisioner, driver)}
 	case pv.Spec.CSI != nil:

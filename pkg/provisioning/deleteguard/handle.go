@@ -5,9 +5,9 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/ptr"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // volumeUnshared protects a volume whose handle is also that of other PersistentVolumes (PVs),
@@ -61,7 +61,7 @@ func deleteCallOf(v provisioning.BackingVolume) deleteCall {
 	secret, _, err := volume.DeletionSecret(v.PV, v.Class, deletedClaim)
 	return deleteCall{
 		class:         storagehelpers.GetPersistentVolumeClass(v.PV),
-		provisioner:   v.PV.Annotations[wellknown.AnnProvisionedBy],
+		provisioner:   shield.Provisioner(v.PV),
 		secret:        ptr.Deref(secret, corev1.SecretReference{}),
 		secretUnknown: err != nil,
 	}

@@ -6,9 +6,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
 // This file decides whether and how a volume that stays in the storage system is reported. A report is
@@ -64,7 +64,7 @@ func ReuseWarning(v provisioning.BackingVolume) string {
 // ask the StorageClass, which may have been deleted or replaced.
 func mayBeReused(v provisioning.BackingVolume) bool {
 	// A path that contains the generated name of the PV can't be given to another PVC.
-	hasGeneratedName := v.PV.Annotations[wellknown.AnnProvisionedBy] != ""
+	hasGeneratedName := directory.NamesProvisioner(v.PV)
 	isUnique := hasGeneratedName && strings.Contains(v.Directory.Path, v.Name)
 	return v.Directory.Known && !isUnique
 }

@@ -1,12 +1,15 @@
 package rebind
 
 import (
+	"maps"
+
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // Patch is a JSON merge patch for a PersistentVolume. It includes the resource version on which the
@@ -77,9 +80,11 @@ func StaleOptOutPatch(pv *corev1.PersistentVolume) (Patch, bool) {
 }
 
 // MarkPatch returns the patch that records that DeleteVolume is about to be called for pv, which
-// must have a claimRef. Later releases of the sidecar read this annotation too.
+// must have a claimRef, and removes its shield. Later releases of the sidecar read the annotation too.
 func MarkPatch(pv *corev1.PersistentVolume) Patch {
-	return annotate(pv, map[string]*string{wellknown.AnnDeletionBegun: new(string(pv.Spec.ClaimRef.UID))})
+	annotations := map[string]*string{wellknown.AnnDeletionBegun: new(string(pv.Spec.ClaimRef.UID))}
+	maps.Copy(annotations, shield.Remove(pv))
+	return annotate(pv, annotations)
 }
 
 // StampPatch returns the patch that sets the annotation deletion-sent.

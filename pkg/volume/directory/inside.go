@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file tells whether the path of one PersistentVolume (PV) is inside another volume. The path shows
@@ -40,7 +40,7 @@ func IsRenamedCopy(pv *corev1.PersistentVolume, ofName string) bool {
 
 // NamesProvisioner reports whether an annotation of the PV says that a provisioner has created it.
 func NamesProvisioner(pv *corev1.PersistentVolume) bool {
-	return pv.Annotations[wellknown.AnnProvisionedBy] != ""
+	return shield.Provisioner(pv) != ""
 }
 
 // Contains reports whether DeleteVolume for a volume in d erases the other directory, because that is

@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // readNodes counts the nodes on which the driver is registered, and finds out whether any Node has
@@ -101,7 +102,7 @@ func (f *ClusterFacts) findVolumeWithoutTopology(ctx context.Context, client kub
 		if err != nil {
 			return false // Without proof, the verdict stays unknown.
 		}
-		isFromDriver := pv.Annotations[wellknown.AnnProvisionedBy] == settings.Driver
+		isFromDriver := shield.Provisioner(pv) == settings.Driver
 		isFromCurrentPods := isFromDriver && !pv.CreationTimestamp.Before(&oldestPod.CreationTimestamp)
 		if isFromCurrentPods && topologyClasses.Has(pv.Spec.StorageClassName) && pv.Spec.NodeAffinity == nil {
 			return true

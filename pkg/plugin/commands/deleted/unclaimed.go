@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // unclaimedVolume is a PV that once had a claim, and whose claimRef somebody has removed. Nothing
@@ -45,7 +46,7 @@ func wasProvisioned(pv *corev1.PersistentVolume) bool {
 		// Static CSI volumes that were never used often have the provisioned-by annotation too.
 		return pv.Spec.CSI.VolumeAttributes[wellknown.AttributeIdentity] != ""
 	}
-	return metav1.HasAnnotation(pv.ObjectMeta, wellknown.AnnProvisionedBy)
+	return shield.Provisioner(pv) != ""
 }
 
 // unclaimedVolumes returns the unclaimed volumes that may belong to the cluster state's namespace,

@@ -14,13 +14,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // classReport says what deleting a PVC of a StorageClass does. Its JSON names are API.
@@ -87,7 +87,7 @@ func (d *driver) classReport(class *storagev1.StorageClass) classReport {
 // isProvisionedFrom reports whether a volume was dynamically provisioned from the class. A static
 // volume often names a class too, but never got its reclaim policy from that class.
 func isProvisionedFrom(pv *corev1.PersistentVolume, class *storagev1.StorageClass) bool {
-	isDynamic := pv.Annotations[wellknown.AnnProvisionedBy] != ""
+	isDynamic := shield.Provisioner(pv) != ""
 	return isDynamic && storagehelpers.GetPersistentVolumeClass(pv) == class.Name
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // A delete delay keeps a released volume for a while. It is copied from the StorageClass to an
@@ -77,7 +78,7 @@ func missingAnnotations(
 	// Only a volume with a delay needs the directory annotation. The directory is derived from the
 	// class, which is right only for a provisioned volume.
 	hasDelay := settings.DeleteDelay > 0 || isLonger(onPV, "") || isLonger(missing.delay, "") // "" is no delay.
-	_, provisioned := pv.Annotations[wellknown.AnnProvisionedBy]
+	_, provisioned := shield.LookupProvisioner(pv)
 	if hasDelay && provisioned && pv.Annotations[wellknown.AnnDirectory] == "" {
 		missing.directory = cmp.Or(pvState.unwritten.directory, directoryByClass(settings, pv, class))
 	}

@@ -2,6 +2,7 @@ package protector
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -26,6 +27,30 @@ import (
 // eventTTL is how long the API server keeps an event by default.
 const eventTTL = time.Hour
 
+// protection says what a PV has during its delete delay.
+type protection struct {
+	finalizer, delay, directory, shield bool
+}
+
+// eventDelayed says when the delay ends, and what the PV lacks. refusal is why, or nil.
+func eventDelayed(pvName string, deleteDelay provisioning.DeletionDelay, has protection, refusal error) provisioning.Event {
+	event := provisioning.EventDelayed(pvName, deleteDelay, has.finalizer)
+	switch {
+	case !has.delay:
+		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
+			"the delay cannot be recorded in the PersistentVolume"
+	case !has.shield && has.finalizer:
+		event.Message += ". The PersistentVolume cannot be shielded, so external-provisioner would erase the volume after a rollback"
+	}
+	switch {
+	case errors.Is(refusal, cluster.ErrNotGranted):
+		event.Message += ". The sidecar needs permission to patch persistentvolumes"
+	case refusal != nil: // RBAC allows the request, so an admission policy has refused it.
+		event.Message += ". The API server returned: " + refusal.Error()
+	}
+	return event
+}
+
 // announceDelay records the event that says when the delete delay of a released PersistentVolume
 // (PV) ends, unless this process or an earlier one has already recorded it.
 func (p *Protector) announceDelay(
@@ -34,7 +59,7 @@ func (p *Protector) announceDelay(
 	stateBefore := p.states.get(pv.UID)
 	// A change of the class can queue the PV before OnRelease has set releaseSeen. OnRelease would
 	// forget an announcement made now, so it is left to the next sync, which OnDelayed triggers.
-	if stateBefore.releaseSeen.IsZero() || stateBefore.announced == event.Message {
+	if !stateBefore.isWaiting || stateBefore.releaseSeen.IsZero() || stateBefore.announced == event.Message {
 		return
 	}
 	p.states.update(pv.UID, pv.Name, func(s *state) { s.announced = event.Message })

@@ -13,6 +13,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
 )
 
@@ -45,7 +46,7 @@ func (p *Protector) delayOf(pv *corev1.PersistentVolume, class *storagev1.Storag
 
 // IsInDelay reports whether the delete delay holds pv, according to the caches.
 func (p *Protector) IsInDelay(pv *corev1.PersistentVolume) bool {
-	return p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
+	return volume.ShouldDelete(pv) && p.delayOf(pv, p.classOf(pv)).Holds(p.correctedNow(pv))
 }
 
 // postponement returns how much later the waits of pv end if our clock is ahead of the API server's.

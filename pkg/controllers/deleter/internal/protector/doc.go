@@ -15,6 +15,7 @@
 //   - annotations.go decides which annotations a PV gets, and history.go has the earlier delays of
 //     each class for that.
 //   - delay.go says which delay applies, and from when it counts.
+//   - shield.go hides a waiting PV from external-provisioner.
 //   - announce.go tells the user when a delay ends, or that it is lost.
 //   - backlog.go warns when too many volumes are waiting.
 //

@@ -17,30 +17,32 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // changeFinalizer adds, removes or keeps the sidecar's finalizer on a PersistentVolume (PV), and
-// writes the missing annotations in the same request. It returns the result for the workqueue, and
-// the error of the request, which the caller needn't report.
+// writes the missing annotations and the change of the shield, which may be nil, in the same request. It
+// returns the result for the workqueue, and the error of the request, which the caller needn't report.
 func (p *Protector) changeFinalizer(
-	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations,
+	ctx context.Context, pv *corev1.PersistentVolume, change volume.FinalizerChange, missing annotations, ofShield shield.Change,
 ) (loop.Result, error) {
-	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String())
+	logger := klog.LoggerWithValues(klog.FromContext(ctx), "change", change.String(), "changesShield", ofShield != nil)
 	patch := cluster.FinalizerPatch{
 		PV:              pv.Name,
 		UID:             pv.UID,
 		ResourceVersion: pv.ResourceVersion,
 		DeleteDelay:     missing.delay,
 		Directory:       missing.directory,
+		Shield:          ofShield,
 	}
 	if change != volume.KeepFinalizer {
 		patch.Finalizer = wellknown.FinalizerPV
 		patch.Remove = change == volume.RemoveFinalizer
 	}
 	client := p.background
-	if missing != (annotations{}) {
-		// A restart can lose annotations that aren't written yet, so they are sent with the faster
-		// client.
+	if missing != (annotations{}) || shield.IsNeeded(pv) {
+		// A restart can lose annotations that aren't written yet, and a rollback can erase a volume
+		// without a shield. So these are sent with the faster client.
 		client = p.client
 	}
 

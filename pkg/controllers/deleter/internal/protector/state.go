@@ -22,6 +22,13 @@ type state struct {
 	// lostDelayReported is set once an event has told the PVC that its PV is being deleted.
 	lostDelayReported bool
 
+	// intactFor is the UID of the PVC since whose release nothing can have begun to erase the volume.
+	intactFor types.UID
+	// isShielding is set while the shield is being written, and shieldedVersion is the resource version to
+	// which it was last added.
+	isShielding     bool
+	shieldedVersion string
+
 	// finalizerDenied is set while the sidecar lacks the permission to change the PV.
 	finalizerDenied bool
 	// denialReported is set once an event has said so.
@@ -34,6 +41,8 @@ type releaseState struct {
 	releaseSeen time.Time
 	// foundReleased is set if the PV was already released when this process first saw it.
 	foundReleased bool
+	// isWaiting is set once the deleter waits. It may instead remove the PV at once, and leave the data to a twin.
+	isWaiting bool
 	// announced is the message of the last event about the end of the delay.
 	announced string
 	// backlogReported is set once an event says that too many volumes wait.

@@ -2,7 +2,6 @@ package protector
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,8 +9,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
-	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
 	"github.com/csi-sidecars/external-provisioner/pkg/controllers/shared"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -19,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // sync brings the finalizer and the annotations of a PersistentVolume (PV) up to date. Each write
@@ -39,7 +37,7 @@ func (p *Protector) sync(ctx context.Context, name string) loop.Result {
 }
 
 // protect adds or removes the finalizer, as volume.NeededFinalizerChange or the delete delay requires,
-// and writes the missing annotations.
+// writes the missing annotations, and adds or removes the shield.
 func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) loop.Result {
 	class, err := p.classToFollow(ctx, pv)
 	if err != nil {
@@ -55,13 +53,17 @@ func (p *Protector) protect(ctx context.Context, pv *corev1.PersistentVolume) lo
 	change := volume.NeededFinalizerChange(pv)
 	// No delay holds the volume here, so once it is released, it needs no annotations.
 	needsAnnotations := missing != annotations{} && !volume.ShouldDelete(pv)
+	var unshield shield.Change
+	if p.hasStaleShield(pv) {
+		unshield = shield.Remove(pv)
+	}
 	switch {
-	case change == volume.KeepFinalizer && !needsAnnotations:
+	case change == volume.KeepFinalizer && !needsAnnotations && unshield == nil:
 		return loop.Done()
 	case change != volume.KeepFinalizer && !p.checkRecordCleared(klog.FromContext(ctx), pv):
 		return loop.Requeue() // The finalizer must stay for now.
 	}
-	next, _ := p.changeFinalizer(ctx, pv, change, missing) // It has reported the error.
+	next, _ := p.changeFinalizer(ctx, pv, change, missing, unshield) // It has reported the error.
 	return next
 }
 
@@ -77,50 +79,49 @@ func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolu
 	return cached, nil
 }
 
-// protectDelayed writes the finalizer and the delay annotation to a PV that waits for its delete
-// delay. The finalizer ensures that deleting the PV also deletes the volume. The annotation keeps
+// protectDelayed writes the finalizer, the delay annotation and the shield to a PV that waits for its
+// delete delay. The finalizer ensures that deleting the PV also deletes the volume. The annotation keeps
 // the delay in force if the class or --delete-delay goes away. Once the write has succeeded or was
 // refused, an event announces when the delay ends.
 func (p *Protector) protectDelayed(
 	ctx context.Context, pv *corev1.PersistentVolume, deleteDelay provisioning.DeletionDelay, missing annotations,
 ) (next loop.Result) {
-	hasFinalizer := slices.Contains(pv.Finalizers, wellknown.FinalizerPV)
 	if deleteDelay.Err == nil {
 		// The PV gets the delay that applies, even if it comes from --delete-delay. For an invalid
 		// delay, missing.delay already has the right value.
 		missing.delay = delay.InHours(deleteDelay.Value)
 	}
-	isAnnotated := missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay)
+	has := protection{
+		finalizer: slices.Contains(pv.Finalizers, wellknown.FinalizerPV),
+		delay:     missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay),
+		directory: missing.directory == "",
+		shield:    shield.Has(pv),
+	}
 
 	var err error
-	if !hasFinalizer || !isAnnotated || missing.directory != "" {
-		next, err = p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing)
-		switch {
-		case err == nil:
-			hasFinalizer = true
-			isAnnotated = true
-		case !apierr.Refused(err) && !errors.Is(err, cluster.ErrNotGranted):
-			// The write wasn't refused, so the event waits for a later sync.
-			return next
+	if p.lacksShield(pv) {
+		if p.states.get(pv.UID).releaseSeen.IsZero() {
+			return loop.Done() // OnRelease has yet to say whether there is a proof. The PV is queued after it.
+		}
+		if next, err = p.addShield(ctx, pv, missing); err == nil {
+			has = protection{finalizer: true, delay: true, directory: true, shield: true}
 		}
 	}
-	if deleteDelay.Err != nil { // The deleter warns about an invalid delay.
-		return next
+	// An admission policy may refuse only the shield, which is then tried again after the backoff.
+	if lacksRest := !has.finalizer || !has.delay || !has.directory; lacksRest && (err == nil || isRefusal(err)) {
+		if nextOfRest, errRest := p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing, nil); errRest != nil {
+			next, err = nextOfRest, errRest
+		} else {
+			has.finalizer, has.delay = true, true
+		}
 	}
 
-	event := provisioning.EventDelayed(pv.Name, deleteDelay, hasFinalizer)
-	event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
-	if !isAnnotated {
-		event.Message += ". The volume is deleted earlier if the annotation or the flag is removed: " +
-			"the delay cannot be recorded in the PersistentVolume"
+	// After any other error, the event waits for a later sync. The deleter warns about an invalid delay.
+	if (err == nil || isRefusal(err)) && deleteDelay.Err == nil {
+		event := eventDelayed(pv.Name, deleteDelay, has, err)
+		event.Message = undo.Caution(pv, p.reader.Unreachable) + event.Message
+		p.announceDelay(ctx, pv, deleteDelay, event)
 	}
-	switch {
-	case errors.Is(err, cluster.ErrNotGranted):
-		event.Message += ". The sidecar needs permission to patch persistentvolumes"
-	case err != nil: // RBAC allows the request, so an admission policy has refused it.
-		event.Message += ". The API server returned: " + err.Error()
-	}
-	p.announceDelay(ctx, pv, deleteDelay, event)
 	return next
 }
 

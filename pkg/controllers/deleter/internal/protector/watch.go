@@ -67,25 +67,32 @@ func (p *Protector) reviewPVsOf(classes map[string]*storagev1.StorageClass, isCo
 }
 
 // OnRelease notes when a PV was released. oldPV is nil if this process has not seen the object before.
-func (p *Protector) OnRelease(oldPV, newPV *corev1.PersistentVolume) {
+// isIntact reports that the delete delay has kept the volume from the moment of this release.
+func (p *Protector) OnRelease(oldPV, newPV *corev1.PersistentVolume, isIntact bool) {
 	p.states.update(newPV.UID, newPV.Name, func(s *state) {
 		s.releaseState = releaseState{releaseSeen: time.Now(), foundReleased: oldPV == nil}
+		if isIntact {
+			s.intactFor = newPV.Spec.ClaimRef.UID
+		}
 	})
 }
 
 // OnDelayed queues a PV that waits for its delete delay, so that the delay is recorded and announced.
 func (p *Protector) OnDelayed(pv *corev1.PersistentVolume) {
+	p.states.update(pv.UID, pv.Name, func(s *state) { s.isWaiting = true })
 	p.queue.Add(pv.Name)
 	p.backlog.requestCount()
 }
 
-// review queues pv if its finalizer or its annotations have to be changed, and warns if pv has lost
+// review queues pv if its finalizer, its shield or its annotations have to be changed, and warns if pv has lost
 // its delete delay. class is nil if the class is gone.
 func (p *Protector) review(pv *corev1.PersistentVolume, class *storagev1.StorageClass) {
 	p.warnOfLostDelay(pv, class)
 	missing := p.rememberMissing(pv, class)
 	_, hasStaleOptOut := rebind.StaleOptOutPatch(pv)
-	if missing != (annotations{}) || hasStaleOptOut || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
+	// The shield doesn't wait for OnDelayed, because all workers of the deleter may hang in the driver.
+	changesShield := p.hasStaleShield(pv) || (p.IsInDelay(pv) && p.lacksShield(pv))
+	if missing != (annotations{}) || hasStaleOptOut || changesShield || volume.NeededFinalizerChange(pv) != volume.KeepFinalizer {
 		p.queue.Add(pv.Name)
 	}
 }
