@@ -33,6 +33,7 @@
 //   - helpers_objects_test.go creates and changes objects, and waits for them.
 //   - helpers_files_test.go writes files into volumes, and checks that they survive.
 //   - helpers_commands_test.go runs the plugin's commands.
+//   - helpers_original_test.go runs external-provisioner, or the library that plays it.
 //   - helpers_webhooks_test.go serves admission webhooks.
 //   - helpers_rights_test.go creates accounts with some of the shipped permissions.
 //
@@ -43,7 +44,7 @@
 //	Provisioning                volume, names, metadata, attributes, deadlines
 //	Clones and restores         cloneprotect, concurrency, placement, unusable
 //	Crashes and failed calls    stories, outage, habits (of real drivers), reports (of leaks), outdated (records)
-//	Deletion and its delay      guards, delay, clock, rebind, latedeletion (beside a troubled API server)
+//	Deletion and its delay      guards, delay, shield, clock, rebind, latedeletion (beside a troubled API server)
 //	Shared or reused storage    directories, twins, older, leftover, reusedstorage
 //	Capacity, node deployment   capacity, labelfilter, nodecaches, nodecleanup
 //	Start, stop and flags       start, stop, flags, optional, embed

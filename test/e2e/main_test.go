@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"context"
+	"log"
 	"os"
 	"testing"
 
@@ -9,5 +11,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if driver := os.Getenv(envPlayOriginal); driver != "" {
+		log.Fatal(playOriginal(context.Background(), driver))
+	}
 	os.Exit(sidecar.Main(func() int { return cluster.Main(m, cluster.Options{Scheduler: true}) }))
 }

@@ -70,17 +70,7 @@ func (d *doubtedRescue) awaitSecondAfterRelease() {
 
 // originalLeadsIn imitates the leader Lease that external-provisioner has held for an hour.
 func (d *doubtedRescue) originalLeadsIn(namespace string) {
-	leases, name := d.Client.CoordinationV1().Leases(namespace), leaderelection.LeaseName(d.Driver.Name())
-	if err := sidecar.IgnoreNotFound(leases.Delete(d.t.Context(), name, metav1.DeleteOptions{})); err != nil {
-		d.t.Fatal(err)
-	}
-	cluster.Create(d.t, leases.Create, &coordinationv1.Lease{Name: name, Spec: coordinationv1.LeaseSpec{
-		HolderIdentity:       new("1700000000000-1234-original"),
-		LeaseDurationSeconds: new(int32(3600)),
-		AcquireTime:          &metav1.MicroTime{Time: time.Now().Add(-time.Hour)},
-		RenewTime:            new(metav1.NowMicro()),
-	}})
-	d.cleanUp(func(ctx context.Context) error { return leases.Delete(ctx, name, metav1.DeleteOptions{}) })
+	d.leaseToOriginal(namespace, time.Now().Add(-time.Hour))
 }
 
 // failAfterWrite makes the first run's reads of the resource fail from its first write on.
