@@ -105,7 +105,7 @@ func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p
 
 	// The verb patch is refused, so fall back to get and update.
 	if refused := f.Refusal(); refused != nil {
-		return fmt.Errorf("change finalizer of PersistentVolume %q: %w", p.PV, refused)
+		return fmt.Errorf("change PersistentVolume %q: %w", p.PV, refused)
 	}
 
 	verb, err := updatePVFinalizer(ctx, client, p)
@@ -114,7 +114,7 @@ func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p
 		err = f.Refusal()
 	}
 	if err != nil {
-		return fmt.Errorf("change finalizer of PersistentVolume %q: %w", p.PV, err)
+		return fmt.Errorf("change PersistentVolume %q: %w", p.PV, err)
 	}
 	return nil
 }
@@ -270,7 +270,7 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	if err == nil || p.Remove && errors.Is(err, ErrGone) {
 		return nil
 	}
-	return fmt.Errorf("patch finalizer of PersistentVolume %q: %w", p.PV, err)
+	return fmt.Errorf("patch PersistentVolume %q: %w", p.PV, err)
 }
 
 // body returns p as a strategic merge patch. The patch includes the UID, so it fails if another

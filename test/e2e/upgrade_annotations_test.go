@@ -174,9 +174,8 @@ func downgradeKeepsOptOuts(t *testing.T, earlier string) {
 	class := s.Class(t, rebindingClass("true"))
 	s.startInPod()
 	passedOver, latest := s.releaseTwoWithAnOptOut(class)
-	s.killIdle()
 
-	s.startEarlierRelease(earlier)
+	s.downgrade(earlier, passedOver, latest)
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantRebound(latest)
 	s.wantIntact(passedOver)

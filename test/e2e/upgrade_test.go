@@ -8,9 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/test/memdriver"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
@@ -151,12 +152,13 @@ func downgradeKeepsAReboundVolume(t *testing.T, earlier string) {
 	s.Claim(t, fixture.Claim("data").Class(class))
 	s.wantRebound(data)
 	marked := s.createAndFill("marked", class)
-	s.release(marked.pv)
-	s.killIdle()
-	s.changePV(marked.pv.Name, func(pv *corev1.PersistentVolume) {
-		pv.Annotations[wellknown.AnnDeletionBegun] = string(pv.Spec.ClaimRef.UID)
-	})
+	s.awaitNoShield(data.pv.Name)
+	s.releaseShielded(marked)
+	s.Driver.Add(memdriver.Rule{Method: "DeleteVolume", Code: codes.Internal, Message: "broken"})
 	s.setDeleteDelay(class, "0")
+	s.awaitPV(marked.pv.Name, "is marked", rebind.DeletionBegun)
+	s.killIdle()
+	s.Driver.ClearRules()
 
 	s.startEarlierRelease(earlier)
 	s.awaitOnlyPVs(data)
