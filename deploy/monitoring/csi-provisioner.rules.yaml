@@ -368,7 +368,7 @@ groups:
     annotations:
       summary: The last csi-provisioner of a namespace or a driver has disappeared from Prometheus within the last hour.
       description: 'There is no target{{ with $labels.driver_name }} for driver {{ . }}{{ end }} in {{ or $labels.namespace "any namespace" }}.'
-      runbook: 'Run `kubectl csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port, no action is needed. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows. docs/install.md has an alert on available replicas, which keeps firing.'
+      runbook: 'Run `kubectl csi-provisioner status`. Without pods, the events of the workload show why. If you have removed the driver, or rolled back to a sidecar without a metrics port on purpose, no action is needed. If external-provisioner has come back by accident, the volumes that were in their delete delay stay, but a PVC that is deleted now has no delay: see docs/migrate.md. The alert ends after an hour even if the cause remains, and CSIProvisionerNotMonitored follows. docs/install.md has an alert on available replicas, which keeps firing.'
       runbook_url: https://github.com/csi-sidecars/external-provisioner/blob/main/docs/runbooks.md#csiprovisionerabsent
   - alert: CSIProvisionerNotMonitored
     # This is CSIProvisionerAbsent with a memory of a day, and with a third term for a Prometheus without any target.
