@@ -216,6 +216,9 @@ func TestShieldLastsWhileTheVolumeCouldBeDeleted(t *testing.T) {
 			w.change("pv", reserve)
 			w.change("pv", func(pv *corev1.PersistentVolume) { pv.Status.Phase = corev1.VolumeAvailable })
 		}, uncovered},
+		"removed by hand": {func(w *world) {
+			w.change("pv", func(pv *corev1.PersistentVolume) { pv.Annotations[wellknown.AnnProvisionedBy] = driverName })
+		}, onlyShield},
 		"Retain": {func(w *world) { w.change("pv", setPolicy(retain)) }, onlyProof},
 		"Retain, and Delete again": {func(w *world) {
 			w.change("pv", setPolicy(retain))

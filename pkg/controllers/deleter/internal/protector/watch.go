@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // OnPV handles an informer event for a PersistentVolume (PV) of this driver, and queues the PV if its
@@ -22,6 +23,10 @@ func (p *Protector) OnPV(oldPV, newPV *corev1.PersistentVolume) {
 		// version of the sidecar has kept the volume because of this delay.
 		if hasNewDelay || oldPV.Status.Phase != corev1.VolumeReleased {
 			p.confirmDelay(newPV)
+		}
+		if shield.Has(oldPV) && !shield.Has(newPV) && shield.IsNeeded(newPV) {
+			// Somebody may have handed the volume to an external-provisioner that runs too.
+			p.states.update(newPV.UID, newPV.Name, func(s *state) { s.intactFor = "" })
 		}
 	}
 	p.review(newPV, p.classOf(newPV))
