@@ -25,4 +25,6 @@ var volumeActions = map[string]step{
 	"expire-delay":     expireDelay,
 	"undelete":         undeleteMeanwhile,
 	"stop-pod":         pods.removeAll,
+	"roll-back":        rollBack,
+	"run-both":         startRival,
 }

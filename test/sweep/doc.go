@@ -13,6 +13,7 @@
 //   - stories_test.go and actions_test.go have the stories and actions for volumes.
 //   - capacity_stories_test.go and copy_stories_test.go have those of the other two families.
 //   - users_test.go and undelete_test.go have what users do in stories and actions.
+//   - rollback_test.go has the actions that bring back external-provisioner, and a model of that program.
 //   - world_test.go plays one case.
 //
 // These files simulate the sidecar's environment:
@@ -24,7 +25,7 @@
 //
 // These files decide whether a case passes:
 //   - protections_test.go tracks which files in the volumes users expect to keep.
-//   - rules_test.go has the rules for every story.
+//   - rules_test.go has the rules for every story, and shield_rules_test.go those for the shield.
 //   - capacity_rules_test.go and copy_rules_test.go add those of their families.
 //   - exceptions_test.go lists the documented limits that excuse a broken rule.
 //

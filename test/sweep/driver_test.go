@@ -40,6 +40,10 @@ type deletion struct {
 	isCleanup bool
 	// overtaken is set if the driver has carried out a later call first.
 	overtaken bool
+	// rivalsPV is the version of the PV that external-provisioner has sent the call for, or nil if a sidecar has sent it.
+	rivalsPV *pv
+	// isDueUnderRival is set if that PV was released, or got the policy Delete, too late for a shield.
+	isDueUnderRival bool
 }
 
 // placeOfHandle returns the directory in an NFS handle. Any other handle is a place itself.
@@ -216,28 +220,37 @@ func (d driver) DeleteVolume(_ context.Context, request *csi.DeleteVolumeRequest
 	}
 	place := placeOfHandle(request.VolumeId)
 	call := &deletion{sender: d.process, sent: time.Now(), known: d.knowledge(), isCleanup: !w.hasPV(place)}
+	w.checkUnshielded(request.VolumeId)
 	var refusal error
 	if w.refusesDeletion {
 		refusal = errFailed
 	}
 	onOtherNode := w.story.onNodes && !strings.HasPrefix(place, d.pod)
 	err := d.exchange("DeleteVolume", request.VolumeId, func() {
+		w.noteDeleteCall(place, call)
 		if w.abortsRepeats && w.deleting[place] > 0 {
 			refusal = errRunning
 		}
-		if refusal != nil || onOtherNode {
-			return
+		if refusal == nil && !onOtherNode {
+			w.erase(place, call)
 		}
-		call.overtaken = w.erasing[place] != nil && w.erasing[place].sent.After(call.sent)
-		w.erasing[place] = call
-		w.checkErasure(place, call.known)
-		w.deleting[place]++
-		w.sleep(w.deleteTime)
-		w.deleting[place]--
-		w.checkErasure(place, call.known)
-		w.logf("storage: %s is erased", place)
-		delete(w.storage, place)
-		w.noteErasure(place)
 	})
 	return &csi.DeleteVolumeResponse{}, cmp.Or(refusal, err)
+}
+
+// erase carries out a DeleteVolume.
+func (w *world) erase(place string, call *deletion) {
+	call.overtaken = w.erasing[place] != nil && w.erasing[place].sent.After(call.sent)
+	w.erasing[place] = call
+	if call.rivalsPV != nil {
+		w.checkPromises(place, call)
+	}
+	w.checkErasure(place, call.known)
+	w.deleting[place]++
+	w.sleep(w.deleteTime)
+	w.deleting[place]--
+	w.checkErasure(place, call.known)
+	w.logf("storage: %s is erased", place)
+	delete(w.storage, place)
+	w.noteErasure(place)
 }

@@ -17,6 +17,39 @@ var protectionsOfStaticPV = []rule{erasedBound, erasedRetained, erasedOffered, e
 
 var exceptions = []exception{
 	{
+		name:   "external-provisioner sees a PV that is released, or gets Delete again, before it has the shield",
+		manual: "docs/design/shield.md#limits",
+		rules:  []rule{erasedDelayed},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			call := w.erasing[placeOf(v)]
+			return call.isDueUnderRival && call.rivalsPV.UID == v.UID
+		},
+	},
+	{
+		name:   "external-provisioner sees a PV whose deletion has begun before a new delay has shielded it",
+		manual: "docs/design/shield.md#limits",
+		rules:  []rule{erasedDelayed},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			call := w.erasing[placeOf(v)]
+			return call.rivalsPV != nil && call.rivalsPV.UID == v.UID && hasDeletionBegun(call.rivalsPV)
+		},
+	},
+	{
+		name:   "external-provisioner erases data that another deleted volume shares",
+		manual: "docs/design/shield.md#limits",
+		rules:  []rule{erasedShielded, erasedDelayed, erasedBound, erasedRetained},
+		matches: func(w *world, _ testCase, v *pv) bool {
+			call := w.erasing[placeOf(v)]
+			return call.rivalsPV != nil && call.rivalsPV.UID != v.UID
+		},
+	},
+	{
+		name:    "external-provisioner sends DeleteVolume at the release, while the sidecar writes the proof",
+		manual:  "docs/design/shield.md#limits",
+		rules:   []rule{falseProof},
+		matches: func(w *world, _ testCase, v *pv) bool { return w.firstCall[v.UID].isDueUnderRival },
+	},
+	{
 		name:   "a frozen watch hides a static twin of a volume without a delay",
 		manual: "docs/data-loss.md#rare-races",
 		rules:  protectionsOfStaticPV,

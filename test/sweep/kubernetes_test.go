@@ -2,6 +2,7 @@ package sweep
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -61,6 +62,7 @@ func (w *world) claimOf(v *pv) *pvc {
 	return pvcs.find(w, func(c *pvc) bool { return v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == c.UID })
 }
 
+// syncPV leaves a Released PV alone, as Kubernetes does if its provisioner doesn't begin with kubernetes.io/.
 func (w *world) syncPV(v *pv) bool {
 	if pvs.protect(w, v, pvProtection, v.Status.Phase == corev1.VolumeBound) {
 		return true
@@ -74,15 +76,18 @@ func (w *world) syncPV(v *pv) bool {
 		return w.setPhase(v, corev1.VolumeReleased)
 	case claim.Spec.VolumeName == "" || claim.Spec.VolumeName == v.Name:
 		return false
-	case isReclaimed(v): // Its PVC is bound to another volume.
+	case metav1.HasAnnotation(v.ObjectMeta, binder.AnnDynamicallyProvisioned) && !isRetained(v):
+		// Its PVC is bound to another volume. Kubernetes doesn't look at the name of the provisioner here.
 		return w.setPhase(v, corev1.VolumeReleased)
 	}
 	return pvs.edit(w, v.Name, func(v *pv) { v.Spec.ClaimRef.UID = "" })
 }
 
 // isReclaimed reports whether the sidecar is to delete the volume once it is released.
-func isReclaimed(v *pv) bool {
-	return v.Annotations[binder.AnnDynamicallyProvisioned] == driverName && !isRetained(v)
+func isReclaimed(v *pv) bool { return isProvisioned(v) && !isRetained(v) }
+
+func isProvisioned(v *pv) bool {
+	return strings.TrimPrefix(v.Annotations[binder.AnnDynamicallyProvisioned], shieldPrefix) == driverName
 }
 
 func isRetained(v *pv) bool {

@@ -113,7 +113,8 @@ func describe(object fakeapi.Object) string {
 	switch o := object.(type) {
 	case *pv:
 		ref := ptr.Deref(o.Spec.ClaimRef, corev1.ObjectReference{})
-		return fmt.Sprintf("PV %s %s %s claim=%s/%s", common, o.Status.Phase, o.Spec.PersistentVolumeReclaimPolicy, ref.Name, ref.UID)
+		return fmt.Sprintf("PV %s %s %s claim=%s/%s shield=%t proof=%t",
+			common, o.Status.Phase, o.Spec.PersistentVolumeReclaimPolicy, ref.Name, ref.UID, hasShield(o), hasProof(o))
 	case *pvc:
 		return fmt.Sprintf("PVC %s %s volume=%s", common, o.Status.Phase, o.Spec.VolumeName)
 	case *snapv1.VolumeSnapshot:

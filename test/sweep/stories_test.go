@@ -118,6 +118,11 @@ var volumeStories = map[string]story{
 		given: []step{create, retain, remove},
 		steps: []step{both(reclaim, deletePV)},
 	},
+	"retain-to-delete-in-delay": {
+		delay: delay,
+		given: []step{create, remove},
+		steps: []step{retain, reclaim},
+	},
 	"static-twin": {
 		given: []step{create, importVolume},
 		steps: []step{remove},
@@ -166,6 +171,22 @@ var volumeStories = map[string]story{
 		delay: delay,
 		given: []step{create},
 		steps: []step{remove, wait(delay)},
+	},
+	"delay-on-nodes": {
+		onNodes: true,
+		delay:   delay,
+		given:   []step{create, wait(pause)},
+		steps:   []step{remove},
+	},
+	"delay-pv-deleted": {
+		delay: delay,
+		given: []step{create, remove},
+		steps: []step{deletePV},
+	},
+	"delay-after-failure": {
+		delay: delay,
+		given: []step{create, refuseDeletion, remove, wait(delay - pause)},
+		steps: []step{both(setDelay(2*delay), heal), wait(delay)},
 	},
 	"delay-directory": {
 		parameters: oneDirectory,

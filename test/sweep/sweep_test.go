@@ -62,6 +62,12 @@ func TestKnownWindows(t *testing.T) {
 		"OlderPVRejected":     "older-invalid-pv/step.1/none/none",
 		"AccessPointKept":     "older-access-point/step.1/none/none",
 
+		"DelayShields":           "delay/step.2/none/roll-back",
+		"RebindingKeepsShield":   "rebind/step.2/none/run-both",
+		"StaleShieldGoes":        "rebind/step.1/none/none",
+		"SecondShieldGoes":       "delay-after-failure/step.1/none/none",
+		"SecondShieldLacksProof": "delay-after-failure/step.2/none/roll-back",
+
 		"KeylessLeftOut":         "capacity-keyless/step.1/none/none",
 		"KeylessIfOptional":      "capacity-keyless-optional/step.1/none/none",
 		"RefusedClass":           "capacity-class-typo/step.1/none/none",

@@ -80,6 +80,7 @@ type world struct {
 	processes     []*process
 	submitted     int
 	mainPV        string
+	rival         rival
 	// lastWrites has the latest version of each resource.
 	lastWrites map[string]int
 	// beforeInstant has the time of the latest write, and the version before any write at that time.
@@ -93,6 +94,7 @@ type world struct {
 	expectations
 	capacityFacts
 	copyFacts
+	shieldFacts
 }
 
 // play runs one case in simulated time. trace may be nil.
@@ -158,6 +160,7 @@ func inWorld(t *testing.T, s story, c testCase, trace io.Writer, run func(*world
 			expectations:  newExpectations(s),
 			capacityFacts: newCapacityFacts(),
 			copyFacts:     newCopyFacts(),
+			shieldFacts:   newShieldFacts(),
 		}
 		w.mu.Lock()
 		w.setUp()
@@ -248,22 +251,26 @@ func (w *world) finish() {
 	w.logf("=== Everything is repaired")
 	close(w.repaired)
 	heal(w)
+	w.stopRival()
 	if !w.story.family.publishesCapacity { // There, a missing class is a state to judge.
 		createClass(w)
 	}
 	attachments.removeAll(w)
 	pods.remove(w, mainPVC)
 	w.sleep(pause)
+	w.checkShields()
 	if w.rescued != "" {
 		w.sleep(w.delay) // A rescue has to outlast the delay.
 	}
 	w.expectToEnd(unserved, w.unservedClaim)
+	w.checkShields()
 	w.story.family.check(w)
 
 	w.logf("=== All PVCs are deleted")
 	w.giveUpRescue()
 	pvcs.removeAll(w)
 	w.sleep(pause)
+	w.checkShields()
 	w.expectToEnd(unfinished, w.unfinishedWork)
 	w.checkLeaks()
 }
@@ -318,6 +325,10 @@ func (w *world) observe(object fakeapi.Object, removed bool) {
 	case *pv:
 		w.mainPV = cmp.Or(w.mainPV, o.Name)
 		w.notePV(o, removed)
+		if !removed {
+			w.noteShield(o)
+			w.showToRival(o)
+		}
 	case *pvc:
 		w.notePVC(o, removed)
 		w.noteSource(o)
