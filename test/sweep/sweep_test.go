@@ -67,6 +67,7 @@ func TestKnownWindows(t *testing.T) {
 		"StaleShieldGoes":        "rebind/step.1/none/none",
 		"SecondShieldGoes":       "delay-after-failure/step.1/none/none",
 		"SecondShieldLacksProof": "delay-after-failure/step.2/none/roll-back",
+		"OldMarkWithholdsProof":  "delay-after-failure/step.1/none/repoint-claimref",
 
 		"KeylessLeftOut":         "capacity-keyless/step.1/none/none",
 		"KeylessIfOptional":      "capacity-keyless-optional/step.1/none/none",

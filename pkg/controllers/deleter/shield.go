@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -26,6 +27,10 @@ func (c *Controller) isIntact(oldPV, newPV *corev1.PersistentVolume) bool {
 	wasInUse := oldPV != nil && oldPV.Status.Phase == corev1.VolumeBound &&
 		oldPV.Spec.ClaimRef != nil && oldPV.Spec.ClaimRef.UID == newPV.Spec.ClaimRef.UID
 	if !wasInUse || !c.wasReleasedSinceStart(newPV) || !c.protector.IsInDelay(newPV) || c.reader.OnOtherNode(newPV) {
+		return false
+	}
+	// The mark of an earlier PVC remains if the PV was bound by hand after its deletion had begun.
+	if newPV.Annotations[wellknown.AnnDeletionBegun] != "" {
 		return false
 	}
 
