@@ -55,7 +55,7 @@ var (
 )
 
 var coreFaults = slices.Concat(featureFaults, recentFaults, secretCacheFaults, labelFilterFaults, wiringFaults, troubledServerFaults,
-	insideFaults, keepingOperationFaults)
+	insideFaults, keepingOperationFaults, shieldSidecarFaults)
 
 var featureFaults = []coreFault{
 	// The safeguards for the windows between two requests that need more than a shortcut.

@@ -12,5 +12,6 @@
 //   - labelfilter.go and secretcache.go have those of one flag each.
 //   - inside.go has those that erase a PV inside a volume, or keep a volume for the wrong PV.
 //   - keeping_operations.go has those that erase an unfinished volume, or reveal or lose its password.
+//   - shield_sidecar.go has those that write the shield or its proof at the wrong time.
 //   - recent.go and troubledserver.go have those that misread a troubled API server.
 package main
