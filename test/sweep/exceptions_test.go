@@ -18,7 +18,7 @@ var protectionsOfStaticPV = []rule{erasedBound, erasedRetained, erasedOffered, e
 var exceptions = []exception{
 	{
 		name:   "external-provisioner sees a PV that is released, or gets Delete again, before it has the shield",
-		manual: "docs/design/shield.md#limits",
+		manual: "docs/data-loss.md#a-delete-delay-doesnt-apply",
 		rules:  []rule{erasedDelayed},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
@@ -27,7 +27,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "external-provisioner sees a PV whose deletion has begun before a new delay has shielded it",
-		manual: "docs/design/shield.md#limits",
+		manual: "docs/data-loss.md#a-delete-delay-doesnt-apply",
 		rules:  []rule{erasedDelayed},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
@@ -36,7 +36,7 @@ var exceptions = []exception{
 	},
 	{
 		name:   "external-provisioner erases data that another deleted volume shares",
-		manual: "docs/design/shield.md#limits",
+		manual: "docs/data-loss.md#a-delete-delay-doesnt-apply",
 		rules:  []rule{erasedShielded, erasedDelayed, erasedBound, erasedRetained},
 		matches: func(w *world, _ testCase, v *pv) bool {
 			call := w.erasing[placeOf(v)]
