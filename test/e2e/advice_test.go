@@ -97,6 +97,22 @@ var allAdvice = map[string]advice{
 		trouble:   failedDeletion,
 	},
 
+	"erasing a shielded volume": {
+		functions: []string{"EraseShielded"},
+		print:     output("explain pv/VOLUME", removesShield),
+		trouble:   heldByShield,
+	},
+	"removing the shield of a bound PV": {
+		functions: []string{"RemoveStaleShield"},
+		print:     output("status --driver=DRIVER", removesShield),
+		trouble:   shieldOnBoundPV,
+	},
+	"removing the shield of a PV with Retain": {
+		functions: []string{"RemoveStaleShield"},
+		print:     output("explain pv/VOLUME", removesShield),
+		trouble:   shieldOnRetainedPV,
+	},
+
 	"the manifest that undelete prints": {
 		functions: []string{"CreateVolume"},
 		print:     (*incident).printedManifestCommand,
@@ -247,7 +263,7 @@ func TestAdviceIsSafeToPaste(t *testing.T) {
 			a.trouble.wantCured(in)
 
 			paste()
-			in.endDelays()
+			a.trouble.settle(in)
 			a.trouble.wantCured(in)
 		})
 
@@ -257,7 +273,7 @@ func TestAdviceIsSafeToPaste(t *testing.T) {
 			wantUnharmed := a.trouble.cureOtherwise(in)
 
 			paste()
-			in.endDelays()
+			a.trouble.settle(in)
 			wantUnharmed()
 		})
 	}

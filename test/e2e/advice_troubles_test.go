@@ -31,12 +31,23 @@ type trouble struct {
 	exitCode int
 	// isClusterWide means that the plugin shows the trouble in every namespace, so it needs its own control plane.
 	isClusterWide bool
+	// isAfterRollback means that cause replaces the sidecar with external-provisioner.
+	isAfterRollback bool
 
 	cause func(*incident)
 	// wantCured checks what the user has after a paste in time. It is called again after a second paste.
 	wantCured func(*incident)
 	// cureOtherwise ends the trouble without the command, and returns the check for after a late paste.
 	cureOtherwise func(*incident) (wantUnharmed func())
+}
+
+// settle gives the program that runs the time to erase whatever has lost its protection.
+func (tr trouble) settle(in *incident) {
+	if tr.isAfterRollback {
+		in.operator.originalPassesBy()
+	} else {
+		in.endDelays()
+	}
 }
 
 func (in *incident) deleteData() { in.release(in.data.pv) }

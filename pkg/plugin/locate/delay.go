@@ -145,7 +145,7 @@ func IgnoredDelays(driver string, classes []*storagev1.StorageClass) []string {
 	for _, class := range classes {
 		if DriverOfProvisioner(class.Provisioner) == driver && Delays(class, 0) {
 			warnings = append(warnings, fmt.Sprintf("the delete delay of StorageClass %s has no effect: "+
-				"external-provisioner serves the driver, and deletes a released volume immediately", class.Name))
+				"external-provisioner serves the driver, and deletes a volume together with its PVC", class.Name))
 		}
 	}
 	slices.Sort(warnings)

@@ -43,6 +43,7 @@
 // # PersistentVolumes and operations
 //
 //   - volume.go has OfVolume, which explains why a volume is not deleted yet.
+//   - shield.go explains a volume that its shield holds, and warns of a shield that isn't needed.
 //   - sent.go explains a DeleteVolume call that was sent, and may still be running.
 //   - guards.go feeds a command's lists to the deleter's guards.
 //   - nodedeployment.go finds the node whose sidecar has to delete a volume.

@@ -42,8 +42,9 @@ func (c *Cluster) Survey(namespace, driver string) Survey {
 		}
 	}
 
-	survey.Warnings = c.deletedInUseWarnings(covered)
-	survey.Warnings = append(survey.Warnings, c.groupIntoWarnings(toWarnOf)...)
+	// The shields come first, because only the first few warnings are shown, and a rollback relies on this one.
+	survey.Warnings = slices.Concat(
+		c.staleShieldWarnings(covered), c.deletedInUseWarnings(covered), c.groupIntoWarnings(toWarnOf))
 	return survey
 }
 

@@ -1,8 +1,6 @@
 package waits
 
 import (
-	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -39,7 +37,7 @@ func VolumeWaits(pv *corev1.PersistentVolume) bool {
 
 // VolumeFacts is what a command has read about a PersistentVolume. It is the input of OfVolume.
 type VolumeFacts struct {
-	// Objects is how the guards look up other objects. OfVolume adds what the Records show.
+	// Objects is how the guards look up other objects. Judge adds what the Records show.
 	Objects deleteguard.Objects
 	Volume  provisioning.BackingVolume
 	Now     time.Time
@@ -65,21 +63,34 @@ type VolumeFacts struct {
 	KeepsWorking bool
 }
 
-// IgnoresDelays reports whether all delete delays are treated as over.
+// IgnoresDelays reports whether the guards treat the delete delay of the volume as over.
 func (f *VolumeFacts) IgnoresDelays() bool { return f.Serving.IsOriginal() || f.ClassUnknown }
 
-// OfVolume returns why a PersistentVolume is waiting. It also returns the facts and the verdict of
-// the guards from which the wait follows.
-func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
-	f.Objects.Complete = f.completeFacts
-	f.Objects.Upcoming = f.upcomingVolumes
-	if f.Serving.IsOriginal() { // It erases whatever is inside a volume.
-		f.Objects.Inside = func(provisioning.BackingVolume) iter.Seq[provisioning.BackingVolume] {
-			return slices.Values([]provisioning.BackingVolume{})
-		}
-		f.Volume.Directory.ErasesExport = false
+// SkipsSharingChecks reports whether the volume is deleted whoever else has its data.
+func (f *VolumeFacts) SkipsSharingChecks() bool { return f.Serving.IsOriginal() && !f.IsHeldByShield() }
+
+// Judge returns the facts and the verdict of the guards. If IsHeldByShield is true, they say what
+// csi-provisioner would do at the end of the delete delay.
+func (f *VolumeFacts) Judge() (deleteguard.PVFacts, deleteguard.Verdict) {
+	if f.SkipsSharingChecks() {
+		return f.completeObjects().JudgeAlone(f.Volume, f.Now)
 	}
-	facts, verdict := f.Objects.Judge(f.Volume, f.Now)
+	return f.completeObjects().Judge(f.Volume, f.Now)
+}
+
+func (f *VolumeFacts) completeObjects() deleteguard.Objects {
+	objects := f.Objects
+	objects.Complete = f.completeFacts
+	objects.Upcoming = f.upcomingVolumes
+	return objects
+}
+
+// OfVolume returns why a PersistentVolume is waiting. It also returns the results of Judge.
+func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
+	facts, verdict := f.Judge()
+	if f.IsHeldByShield() {
+		return f.waitForShield().notBefore(releasedAt(f.Volume.PV)), facts, verdict
+	}
 
 	w := f.waitFromVerdict(verdict, facts.Delay).notBefore(releasedAt(f.Volume.PV))
 	if !facts.Delay.Holds(f.Now) {
@@ -88,17 +99,18 @@ func OfVolume(f VolumeFacts) (Wait, deleteguard.PVFacts, deleteguard.Verdict) {
 	}
 
 	if kept := f.keptBecause(verdict); kept != nil {
-		w = w.spared(kept)
+		w = f.spared(w, kept)
 	}
 	return w, facts, verdict
 }
 
-// spared adds that the sidecar will keep the files, and why.
-func (w Wait) spared(cause error) Wait {
+// spared adds to the wait that the sidecar will keep the files, and why.
+func (f *VolumeFacts) spared(w Wait, cause error) Wait {
+	clause := f.Serving.SparedClause(f.Volume.PV, cause)
 	if w.Cause == cause.Error() {
-		w.Cause = retention.SparedClause(cause)
+		w.Cause = clause
 	} else {
-		w.Cause += "; " + retention.SparedClause(cause)
+		w.Cause += "; " + clause
 	}
 	w.AdvisesOnData = true
 	return w
@@ -113,7 +125,7 @@ func (f *VolumeFacts) keptBecause(verdict deleteguard.Verdict) error {
 	case verdict.Action == deleteguard.Keep:
 		return verdict.Cause
 	case verdict.Waits():
-		return f.Objects.KeptBecause(f.Volume, f.Now)
+		return f.completeObjects().KeptBecause(f.Volume, f.Now)
 	}
 	return nil
 }
@@ -202,7 +214,9 @@ func (f *VolumeFacts) completeFacts(facts *deleteguard.PVFacts) {
 	if !volume.ShouldDelete(pv) {
 		return
 	}
-	if f.IgnoresDelays() {
+	if f.Serving.IsOriginal() {
+		facts.Delay = f.delayUnderOriginal(facts)
+	} else if f.ClassUnknown {
 		facts.Delay = provisioning.DeletionDelay{}
 	}
 	_, facts.Recorded = RecordOf(pv, f.Records)

@@ -55,7 +55,7 @@ const ReasonUnknown = "Unknown"
 func (w Wait) NeedsWholeCause() bool {
 	switch w.Reason {
 	case ReasonVolumesConflict, ReasonNoNodeForVolume, ReasonNodeCleanup,
-		reasonNodeGone, reasonTerminating, reasonLost, reasonOrphaned:
+		reasonNodeGone, reasonTerminating, reasonLost, reasonOrphaned, ReasonShielded:
 		return true
 	}
 	return w.AdvisesOnData

@@ -93,6 +93,12 @@ func (o Objects) Judge(v provisioning.BackingVolume, now time.Time) (PVFacts, Ve
 	return facts, verdict
 }
 
+// JudgeAlone is Judge for a program that deletes a volume whoever else has its data. It skips SharingChecks.
+func (o Objects) JudgeAlone(v provisioning.BackingVolume, now time.Time) (PVFacts, Verdict) {
+	facts := o.ownFacts(v, now)
+	return facts, firstVerdict(&facts, func(g *guard) bool { return !g.isAboutSharing() })
+}
+
 // needsNoOtherTwin reports whether a verdict that was reached with only one twin is final. Another
 // twin could prevent a deletion, make a warning unnecessary, or take over the data at once.
 func (v Verdict) needsNoOtherTwin() bool {

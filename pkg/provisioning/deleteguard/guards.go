@@ -122,6 +122,18 @@ func Checks() []provisioning.Check {
 	return checks
 }
 
+// SharingChecks returns the guards that protect the data of other volumes.
+func SharingChecks() (checks []provisioning.Check) {
+	for i := range guards {
+		if guards[i].isAboutSharing() {
+			checks = append(checks, guards[i].check())
+		}
+	}
+	return checks
+}
+
+func (g *guard) isAboutSharing() bool { return g.notForTwins && g.kind != DriverMatches }
+
 // Annotations returns the annotations of PersistentVolumes that the guards read.
 func Annotations() (keys []string) {
 	for i := range guards {

@@ -32,6 +32,9 @@ const ClassColumn = "WHEN A NEW PVC IS DELETED, ITS VOLUME IS"
 // deletedImmediately is part of several texts. It is a constant so that withKeptFiles can reword it.
 const deletedImmediately = "deleted immediately"
 
+// leftBehind is what happens to a volume whose PersistentVolume is bound again, and still has the shield.
+const leftBehind = "left behind, because external-provisioner ignores a PersistentVolume that has the shield"
+
 // Outcome is what happens to a volume when its PVC is deleted.
 type Outcome string
 
@@ -58,8 +61,8 @@ type Fate struct {
 	// Served is true if csi-provisioner is confirmed to serve the driver.
 	Served bool `json:"served"`
 
-	// program is the one that Text is about.
-	program Program
+	// serving has the program that Text is about.
+	serving Serving
 	// delay is the parsed delay of a Kept volume.
 	delay provisioning.DeletionDelay
 	// mayBeCollected is true if the driver's own garbage collector may erase the volume.
@@ -83,7 +86,7 @@ func OfClass(class *storagev1.StorageClass, serving Serving) Fate {
 			deletedImmediately, strings.Join(temporaryOwners, ","))
 	}
 
-	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class)).under(serving.Program)
+	fate = fate.withKeptFiles(directory.OnDelete(class.Parameters)).withRebinding(class, rebind.Enabled(class)).under(serving)
 	if directory.OfRequest(class.Parameters).ErasesExport {
 		return fate.Spared(errors.New("its directory is a whole export"))
 	}
@@ -94,7 +97,11 @@ func OfClass(class *storagev1.StorageClass, serving Serving) Fate {
 // rebinds says whether rebind.Decide would give the volume to the PVC that NextClaim describes.
 func OfVolume(pv *corev1.PersistentVolume, class *storagev1.StorageClass, serving Serving, rebinds bool) Fate {
 	canRebind := rebinds && pv.DeletionTimestamp == nil
-	return fateOfData(pv, class, serving.DelayFlag).withRebinding(class, canRebind).under(serving.Program)
+	fate := fateOfData(pv, class, serving.DelayFlag).withRebinding(class, canRebind).under(serving)
+	if serving.Overlooks(pv) && fate.Outcome != Retained && !fate.mayBeCollected {
+		fate.Text = leftBehind
+	}
+	return fate
 }
 
 // fateOfData is like OfVolume, but says only how long the data is kept, and nothing about rebinding.
@@ -179,15 +186,15 @@ func (f Fate) withRebinding(class *storagev1.StorageClass, canRebind bool) Fate 
 func (f Fate) NeedsOurs() bool { return f.Outcome == Kept || f.Rebinds || f.isSpared }
 
 // IsUnconfirmed reports whether the fate must be shown with NoPromise.
-func (f Fate) IsUnconfirmed() bool { return f.NeedsOurs() && f.program == UnknownProgram }
+func (f Fate) IsUnconfirmed() bool { return f.NeedsOurs() && f.serving.Program == UnknownProgram }
 
 // under returns the fate with a Text that says what the program does. Outcome, Delay and Rebinds still
 // describe the settings.
-func (f Fate) under(program Program) Fate {
-	f.program = program
-	f.Served = program == CSIProvisioner
+func (f Fate) under(serving Serving) Fate {
+	f.serving = serving
+	f.Served = serving.IsOurs()
 	switch {
-	case program != ExternalProvisioner:
+	case !serving.IsOriginal():
 		return f
 	case f.mayBeCollected:
 		// The risk comes from the driver, so it is the same with either sidecar.

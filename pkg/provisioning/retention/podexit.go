@@ -62,7 +62,7 @@ func (h Held) AfterPodExit() PodExit {
 		exit.Text = rewording.Replace(exit.Text) + ", but " + keptFilesClause(onDelete)
 	}
 	if h.KeptBecause != nil && !h.Serving.IsOriginal() && !exit.NeedsCopy {
-		exit.Text += "; however, " + SparedClause(h.KeptBecause)
+		exit.Text += "; however, " + h.Serving.SparedClause(nil, h.KeptBecause)
 	}
 	return exit
 }
@@ -83,6 +83,9 @@ func (h Held) predictErasure() PodExit {
 		return neverErased("the PersistentVolume is removed too, and the data stays only in the storage system")
 	case h.retains():
 		return neverErased("the data is kept, because the reclaim policy is Retain")
+
+	case h.Serving.Overlooks(h.PV):
+		return PodExit{ErasedIn: "held", Text: "the volume is " + leftBehind}
 
 	// In the next four cases, no delete delay applies, whatever the settings are.
 	case isPVTerminating:

@@ -1,6 +1,12 @@
 package retention
 
-import "time"
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
+)
 
 // Program is a provisioning sidecar that can serve a driver.
 type Program int
@@ -30,6 +36,9 @@ func (s Serving) IsOurs() bool { return s.Program == CSIProvisioner }
 
 // IsOriginal reports whether external-provisioner is confirmed to serve the driver.
 func (s Serving) IsOriginal() bool { return s.Program == ExternalProvisioner }
+
+// Overlooks reports whether external-provisioner serves the driver, and the shield hides the PV from it.
+func (s Serving) Overlooks(pv *corev1.PersistentVolume) bool { return s.IsOriginal() && shield.Has(pv) }
 
 // OursUnlessOriginal returns s with an unknown program taken for csi-provisioner.
 func (s Serving) OursUnlessOriginal() Serving {

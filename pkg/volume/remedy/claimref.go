@@ -37,15 +37,24 @@ func ClaimInScript(pv *corev1.PersistentVolume, waiting *corev1.PersistentVolume
 func RestoreClaimRef(pvName, namespace, claim string) hint.Line {
 	return jsonPatch(pvName, []operation{
 		{Op: "test", Path: claimRefPath, Value: null},
-		set("/spec/persistentVolumeReclaimPolicy", corev1.PersistentVolumeReclaimRetain),
+		set(policyPath, corev1.PersistentVolumeReclaimRetain),
 		set(claimRefPath, corev1.ObjectReference{Namespace: namespace, Name: claim}),
 	})
 }
 
-const claimRefPath = "/spec/claimRef"
+const (
+	claimRefPath = "/spec/claimRef"
+	policyPath   = "/spec/persistentVolumeReclaimPolicy"
+	phasePath    = "/status/phase"
+)
+
+func annotationPath(key string) string {
+	return "/metadata/annotations/" + strings.ReplaceAll(key, "/", "~1")
+}
 
 // changeClaimRef returns a patch that applies only to the claimRef that the volume has now. It
-// writes only the fields that change, because it has to fit into an event.
+// writes only the fields that change, because it has to fit into an event. It must leave the shield
+// alone: until the phase follows, external-provisioner would erase the volume.
 func changeClaimRef(pv *corev1.PersistentVolume, wanted corev1.ObjectReference) []operation {
 	old := *pv.Spec.ClaimRef
 	patch := testClaimRef(old)
@@ -62,8 +71,7 @@ func changeClaimRef(pv *corev1.PersistentVolume, wanted corev1.ObjectReference) 
 	// With this annotation, Kubernetes clears the claimRef if the PVC gets another volume, and then
 	// any PVC can take the data.
 	if metav1.HasAnnotation(pv.ObjectMeta, storagehelpers.AnnBoundByController) {
-		key := strings.ReplaceAll(storagehelpers.AnnBoundByController, "/", "~1")
-		patch = append(patch, operation{Op: "remove", Path: "/metadata/annotations/" + key})
+		patch = append(patch, operation{Op: "remove", Path: annotationPath(storagehelpers.AnnBoundByController)})
 	}
 	return patch
 }

@@ -5,8 +5,8 @@
 // somebody has cured its trouble in another way, and the comment of each function says what such a
 // late paste does. It may fail or keep too much, but it must never erase data or unbind a PVC.
 //
-//   - volume.go has the kubectl commands for PersistentVolumes, and claimref.go those that change
-//     a claimRef.
+//   - volume.go has the kubectl commands for PersistentVolumes, claimref.go those that change
+//     a claimRef, and shield.go those that remove the shield of a delete delay.
 //   - claim.go has the kubectl commands for PVCs.
 //   - plugin.go has the commands of the plugin. Events prefer plain kubectl commands, because their
 //     reader may lack the plugin.

@@ -16,7 +16,13 @@ import (
 // paste imitates a shell and the API server. It returns the claimRef afterward, and whether the command has succeeded.
 func paste(t *testing.T, command hint.Line, ref corev1.ObjectReference) (corev1.ObjectReference, bool) {
 	t.Helper()
-	pv := corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &ref}}
+	after, succeeded := pasteOn(t, command, &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &ref}})
+	return *after.Spec.ClaimRef, succeeded
+}
+
+// pasteOn is like paste for a whole PersistentVolume, which it doesn't modify.
+func pasteOn(t *testing.T, command hint.Line, pv *corev1.PersistentVolume) (*corev1.PersistentVolume, bool) {
+	t.Helper()
 	before, err := json.Marshal(pv)
 	if err != nil {
 		t.Fatal(err)
@@ -32,13 +38,14 @@ func paste(t *testing.T, command hint.Line, ref corev1.ObjectReference) (corev1.
 			t.Fatal(err)
 		}
 		if after, err := patch.Apply(before); err == nil {
-			if err := json.Unmarshal(after, &pv); err != nil {
+			var patched corev1.PersistentVolume
+			if err := json.Unmarshal(after, &patched); err != nil {
 				t.Fatal(err)
 			}
-			return *pv.Spec.ClaimRef, true
+			return &patched, true
 		}
 	}
-	return ref, false
+	return pv, false
 }
 
 func TestPatchAppliesOnlyToTheClaimRefThatWasSeen(t *testing.T) {

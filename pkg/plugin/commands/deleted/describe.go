@@ -115,7 +115,7 @@ func (s *clusterState) describe(name types.NamespacedName) Description {
 		isAwaitedByClaim := claim != nil && claim.Spec.VolumeName == v.pv.Name && v.deletedClaim == nil
 		if !isAwaitedByClaim {
 			listed = append(listed, v)
-			notes = appendNew(notes, v.sidecarNote())
+			notes = appendNew(notes, v.forecastNote())
 		}
 	}
 
@@ -161,7 +161,7 @@ func (s *clusterState) describeVolume(v *volume) string {
 		// The volume's sidecarNote has the advice.
 		return "The data of the deleted PVC is on " + pv + ": " + deletion.cause + "."
 	case v.state == terminating:
-		return "PVC " + v.claimKey.Name + " is being deleted: once its pods are gone, " + v.afterPodExit(s.now).Text +
+		return "PVC " + v.claimKey.Name + " is being deleted: once its pods are gone, " + deletion.podExit.Text +
 			". If that was an accident, first run " + undelete
 	case v.deletedClaim != nil:
 		return "The deleted PVC still has " + pv + ": " + deletion.cause + ". For the next step, run " + undelete

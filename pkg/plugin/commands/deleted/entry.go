@@ -33,6 +33,8 @@ type entry struct {
 	erasedIn string
 	state    string
 
+	// spared is that of the forecast.
+	spared string
 	// isUrgent reports that the data has to be rescued before the pods of the claim stop.
 	isUrgent bool
 	// isBeyondRescue reports that undelete can't bring the data back.
@@ -52,6 +54,7 @@ func (s *clusterState) entries(volumes []*volume) []entry {
 // newEntry describes one volume.
 func (s *clusterState) newEntry(v *volume) entry {
 	deletion := v.deletion(s.now)
+	needsPods := v.state == terminating || v.isTerminatingButIntact() || s.isEndangered(v) || s.mayBeEndangered(v)
 	e := entry{
 		Namespace:      v.claimKey.Namespace,
 		Claim:          v.claimKey.Name,
@@ -66,7 +69,8 @@ func (s *clusterState) newEntry(v *volume) entry {
 		Cause:          deletion.cause,
 		Rebinds:        s.rebinds(v),
 		state:          s.stateCell(v),
-		isUrgent:       v.state == terminating || v.isTerminatingButIntact() || s.isEndangered(v) || s.mayBeEndangered(v),
+		spared:         deletion.spared,
+		isUrgent:       needsPods && !v.isHeldByShield(),
 		isBeyondRescue: v.needsCopy() || v.nodeLoss != "",
 	}
 	claimDeletedAt := s.deletedAt(v.deletedClaim)
@@ -80,7 +84,7 @@ func (s *clusterState) newEntry(v *volume) entry {
 	// A terminating volume isn't released yet, so its deadline depends on when its pods stop.
 	if v.state == terminating {
 		e.Released = time.Time{}
-		e.erasedIn = v.afterPodExit(s.now).ErasedIn
+		e.erasedIn = deletion.podExit.ErasedIn
 		if claimDeletedAt.IsZero() {
 			// The claim will be deleted with the pod of a scaled-down StatefulSet.
 			e.deleted = "not yet"

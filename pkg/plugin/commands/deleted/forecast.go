@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
 	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file predicts what happens to a volume if nobody intervenes: when it is erased, and whether
@@ -43,6 +44,10 @@ type deletionForecast struct {
 	at time.Time
 	// keepsFiles reports that the deletion is due, and removes nothing but the PersistentVolume.
 	keepsFiles bool
+	// spared says that the sidecar will keep the files when it removes the PV, and why. It is usually empty.
+	spared string
+	// podExit is zero unless kind is deletionTerminating.
+	podExit retention.PodExit
 }
 
 // unscheduledDeletion returns a forecast without a deadline.
@@ -52,20 +57,28 @@ func unscheduledDeletion(kind, cause string) deletionForecast {
 
 // deletion predicts the deletion of the volume, and names an earlier call that may have erased it.
 func (v *volume) deletion(now time.Time) deletionForecast {
-	forecast := v.nextDeletion(now)
+	kept := v.keptBecause(now)
+	forecast := v.nextDeletion(now, kept)
+	if kept != nil {
+		forecast.spared = v.driver.serving.SparedClause(v.pv, kept)
+	}
 	if forecast.kind != deletionBegun && v.deletionSent() {
 		forecast.cause += "; its data may be gone, because " + waits.DescribeSent(v.pv)
 	}
 	return forecast
 }
 
-// nextDeletion predicts what happens to the volume from now on. The first case that applies wins.
-func (v *volume) nextDeletion(now time.Time) deletionForecast {
+// nextDeletion predicts what happens to the volume from now on. The first case that applies wins. kept
+// is the result of keptBecause.
+func (v *volume) nextDeletion(now time.Time, kept error) deletionForecast {
 	looksKept := v.state == reserved || deleteguard.Retains(v.pv)
 	switch {
 	case v.state == terminating:
-		return unscheduledDeletion(deletionTerminating, "when the pods of the PVC stop, "+v.afterPodExit(now).Text)
-	case v.isTerminatingButIntact() && v.deletedClaim == nil && v.mayBeErasedByRival():
+		exit := v.afterPodExit(kept)
+		return deletionForecast{kind: deletionTerminating, cause: "when the pods of the PVC stop, " + exit.Text, podExit: exit}
+	case v.isHeldByShield():
+		return unscheduledDeletion(deletionHeld, v.describeShield(now))
+	case v.isTerminatingButIntact() && v.deletedClaim == nil && v.mayBeErasedByRival() && !shield.Has(v.pv):
 		return unscheduledDeletion(unknown, "the PersistentVolume is being deleted, and "+rivalDoubt)
 	case v.isTerminatingButIntact() && v.deletedClaim == nil:
 		return unscheduledDeletion(deletionHeld,
@@ -87,15 +100,43 @@ func (v *volume) nextDeletion(now time.Time) deletionForecast {
 	}
 
 	forecast := v.deletionBySidecar(now)
-	if kept := v.keptBecause(now); kept != nil && !forecast.keepsFiles {
-		forecast.cause += "; " + retention.SparedClause(kept)
+	if kept != nil && !forecast.keepsFiles {
+		forecast.cause += "; " + v.driver.serving.SparedClause(v.pv, kept)
 	}
 	return forecast
 }
 
+// isHeldByShield reports whether only its shield keeps external-provisioner from deleting the released
+// volume, or from letting its Terminating PV go.
+func (v *volume) isHeldByShield() bool {
+	isDue := !deleteguard.Retains(v.pv) || v.pv.DeletionTimestamp != nil
+	return v.state == released && isDue && v.driver.serving.Overlooks(v.pv) && !v.deletionBegun()
+}
+
+// describeShield returns the cause for a volume for which isHeldByShield is true.
+func (v *volume) describeShield(now time.Time) string {
+	deleteDelay := v.driver.objects.Settings.DeletionDelay(v.asReleased(now), v.class, now)
+	return waits.DescribeShield(v.pv, deleteDelay, now) + "; the command explain pv/" + v.pv.Name + " shows how to remove it"
+}
+
+// forecastNote is the sidecarNote for a forecast, which no other sidecar can overturn if the PV has the shield.
+func (v *volume) forecastNote() string {
+	switch {
+	case v.needsCopy(), !shield.Has(v.pv):
+		return v.sidecarNote()
+	case v.isHeldByShield():
+		return "external-provisioner serves driver " + v.driver.name + ", and never deletes a volume that got its shield " +
+			"during a delete delay. csi-provisioner may, once that delay has ended. " +
+			"The command explain pv/VOLUME shows how to remove such a volume, whose name is in -o wide."
+	case v.state == released:
+		return ""
+	}
+	return v.sidecarNote()
+}
+
 // keptBecause returns why the sidecar will keep the files when it removes the PV, or nil if it won't.
 func (v *volume) keptBecause(now time.Time) error {
-	if v.driver.notCSI || v.driver.serving.IsOriginal() {
+	if v.driver.notCSI || v.driver.serving.IsOriginal() || v.state == reserved || v.deletionBegun() {
 		return nil
 	}
 	return v.driver.objects.KeptBecause(v.driver.objects.Volume(v.pv.Name), now)
@@ -109,17 +150,13 @@ func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 		// The phase lags behind, so the guards get the PV as it is about to be.
 		guarded = deleteguard.VolumeOf(objects.Settings, v.asReleased(now), guarded.Handle, v.class, now)
 	}
-	_, facts, verdict := waits.OfVolume(waits.VolumeFacts{
-		Objects: objects,
-		Volume:  guarded,
-		Now:     now,
-		Records: v.driver.records,
-	})
+	known := waits.VolumeFacts{Objects: objects, Volume: guarded, Now: now, Records: v.driver.records}
+	facts, verdict := known.Judge()
 
 	switch {
 	case verdict.Action == deleteguard.Ignore:
 		return unscheduledDeletion(unknown, verdict.Cause.Error())
-	case verdict.InOwnDelay() && v.driver.serving.HasRival:
+	case verdict.InOwnDelay() && v.driver.serving.HasRival && !shield.Has(v.pv):
 		return unscheduledDeletion(unknown,
 			"another sidecar may serve the driver, and ignore the delete delay; otherwise "+verdict.Cause.Error())
 	case verdict.InOwnDelay() && facts.Delay.FromSeen:
@@ -145,7 +182,7 @@ func (v *volume) deletionBySidecar(now time.Time) deletionForecast {
 }
 
 // afterPodExit says what happens to the volume of a Terminating claim once its pods have stopped.
-func (v *volume) afterPodExit(now time.Time) retention.PodExit {
+func (v *volume) afterPodExit(kept error) retention.PodExit {
 	held := retention.Held{
 		PV:          v.pv,
 		Class:       v.class,
@@ -153,7 +190,7 @@ func (v *volume) afterPodExit(now time.Time) retention.PodExit {
 		Serving:     v.driver.serving,
 		NotCSI:      v.driver.notCSI,
 		DriverPods:  v.driver.pods,
-		KeptBecause: v.keptBecause(now),
+		KeptBecause: kept,
 	}
 	return held.AfterPodExit()
 }

@@ -109,7 +109,8 @@ func (s *clusterState) list(driverName string) listReport {
 		unclaimed = without(unclaimed, func(v unclaimedVolume) bool { return v.Driver != driverName })
 	}
 
-	notes := s.listNotes(volumes, driverName)
+	entries := s.entries(volumes)
+	notes := s.listNotes(volumes, entries, driverName)
 	isComplete := driverName == "" && len(notes) == 0 && len(unclaimed) == 0
 	// This note is added afterwards, because unknown attachments don't hide a volume.
 	if s.attachmentsErr != nil {
@@ -121,7 +122,7 @@ func (s *clusterState) list(driverName string) listReport {
 		Version:    query.ReportVersion,
 		Time:       s.now,
 		Namespace:  s.namespace,
-		Volumes:    s.entries(volumes),
+		Volumes:    entries,
 		Unclaimed:  unclaimed,
 		Notes:      notes,
 		isComplete: isComplete,
@@ -129,12 +130,12 @@ func (s *clusterState) list(driverName string) listReport {
 }
 
 // listNotes returns the notes about the listed volumes, and about what the list may lack.
-func (s *clusterState) listNotes(volumes []*volume, driverName string) []string {
+func (s *clusterState) listNotes(volumes []*volume, entries []entry, driverName string) []string {
 	var notes []string
 	for _, v := range volumes {
-		notes = appendNew(notes, v.nodeLossNote(), v.sidecarNote())
+		notes = appendNew(notes, v.nodeLossNote(), v.forecastNote())
 	}
-	notes = append(notes, keptNotes(volumes, s.now)...)
+	notes = append(notes, keptNotes(entries)...)
 	if driverName != "" && s.drivers[driverName] == nil {
 		notes = append(notes, fmt.Sprintf("No PersistentVolume belongs to driver %q.", driverName))
 	}
@@ -146,6 +147,21 @@ func (s *clusterState) listNotes(volumes []*volume, driverName string) []string 
 		}
 	}
 	return append(notes, s.brokenPVNotes(s.namespace)...)
+}
+
+// keptNotes names the volumes whose files the sidecar will keep. The table shows that only with -o wide.
+func keptNotes(entries []entry) (notes []string) {
+	for _, e := range entries {
+		if e.spared == "" {
+			continue
+		}
+		if len(notes) == maxDescribed {
+			return append(notes, "The same goes for more volumes. Use -o wide to see them.")
+		}
+		notes = append(notes, fmt.Sprintf("The PersistentVolume of PVC %s/%s will be removed, but %s.",
+			e.Namespace, e.Claim, e.spared))
+	}
+	return notes
 }
 
 // WriteTable implements query.Answer.

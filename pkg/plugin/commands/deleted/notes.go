@@ -3,7 +3,6 @@ package deleted
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -102,20 +101,4 @@ func (v *volume) sidecarNote() string {
 		return "No Lease shows that csi-provisioner serves driver " + v.driver.name +
 			". external-provisioner would ignore delete delays."
 	}
-}
-
-// keptNotes names the volumes whose files the sidecar will keep. The table shows that only with -o wide.
-func keptNotes(volumes []*volume, now time.Time) (notes []string) {
-	for _, v := range volumes {
-		kept := v.keptBecause(now)
-		if kept == nil || v.state == reserved || v.deletionBegun() {
-			continue
-		}
-		if len(notes) == maxDescribed {
-			return append(notes, "The files of more volumes will be kept. Use -o wide to see them.")
-		}
-		notes = append(notes, fmt.Sprintf("The PersistentVolume of PVC %s will be removed, but %s.",
-			v.claimKey, retention.SparedClause(kept)))
-	}
-	return notes
 }

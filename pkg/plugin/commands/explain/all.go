@@ -16,6 +16,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file implements explain --all-namespaces, which explains every object that is waiting.
@@ -207,8 +208,9 @@ func (l *reportListJSON) admitVolume(explainer *Explainer, name string) bool {
 		return false
 	}
 
-	// external-provisioner ignores delete delays.
-	isDelayed := !explainer.serving().IsOriginal() && explainer.clock.Now().Before(reader.DeletionDelay(pv).Until)
+	// external-provisioner ignores delete delays, but doesn't see a PersistentVolume that has the shield.
+	isDelayEnforced := !explainer.serving().IsOriginal() || shield.Has(pv)
+	isDelayed := isDelayEnforced && explainer.clock.Now().Before(reader.DeletionDelay(pv).Until)
 	switch {
 	case isDelayed:
 		l.Delayed++

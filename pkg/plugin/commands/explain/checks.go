@@ -19,8 +19,8 @@ import (
 // Result is the result of a check. The values are API.
 type Result string
 
-// The results of a check. CheckNotReached is for the checks after the one that failed, and
-// CheckUnknown for those that depend on something that cannot be read.
+// The results of a check. CheckNotReached is for the checks after the one that failed, and for
+// skipped ones. CheckUnknown is for those that depend on something that cannot be read.
 const (
 	CheckPassed     Result = "passed"
 	CheckFailed     Result = "failed"
@@ -111,6 +111,15 @@ func (e *Explanation) refuse(cause string) {
 // passAll marks every check that has no result yet as passed.
 func (e *Explanation) passAll() {
 	e.failAt("", "")
+}
+
+// skip marks the checks as not reached, because the program that serves the driver doesn't make them.
+func (e *Explanation) skip(checks []provisioning.Check) {
+	for i, check := range e.Checks {
+		if slices.ContainsFunc(checks, func(skipped provisioning.Check) bool { return skipped.Type == check.Type }) {
+			e.Checks[i].Result = CheckNotReached
+		}
+	}
 }
 
 // downgradeToUnknown changes the result of a check from passed to unknown. It leaves any other

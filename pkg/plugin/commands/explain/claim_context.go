@@ -51,6 +51,7 @@ func (inv *invocation) noteDataProtection(ctx context.Context, explainer *Explai
 	isBound := pv != nil && claim.Status.Phase == corev1.ClaimBound
 	if isBound && explainer.Reader.Settings.OursPV(pv) {
 		expl.onDeletion = explainer.predictDeletion(ctx, claim, pv, inv.storage.classOf(pv))
+		expl.noteStaleShield(pv)
 	}
 
 	// For a Terminating claim, the description already says what happens to the volume.
@@ -99,7 +100,7 @@ func (e *ClaimExplanation) noteMistakenSettings(class *storagev1.StorageClass, d
 func (inv *invocation) noteSpaceOfDelayedVolumes(explainer *Explainer, expl *ClaimExplanation) {
 	shortage := waits.Shortage(expl.wait, expl.LastFailure)
 	lacksSpace := shortage != "" && expl.Claim.Spec.VolumeName == ""
-	// external-provisioner ignores delete delays, so no volume waits for one.
+	// external-provisioner ignores delete delays, so the settings don't say which volumes wait.
 	if !lacksSpace || explainer.serving().IsOriginal() {
 		return
 	}

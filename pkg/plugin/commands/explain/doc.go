@@ -47,6 +47,7 @@
 //
 //   - volume.go explains why a volume has not been deleted.
 //   - volume_checks.go runs the checks of the deleter, and plans the request.
+//   - volume_shield.go explains a volume that its shield hides from external-provisioner.
 //   - volume_undo.go says how to get the data of a released volume back.
 //
 // # Other forms of the command

@@ -179,6 +179,9 @@ func (inv *invocation) reportOnVolume(ctx context.Context, view *driverView, nam
 	}
 
 	inv.noteRepairOfDeletedPV(ctx, &expl.Explanation, expl.PV)
+	if !inv.all {
+		expl.noteEraseCommand()
+	}
 	return view.baseReport.withVolume(expl)
 }
 

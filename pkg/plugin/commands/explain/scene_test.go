@@ -245,6 +245,7 @@ type reply struct {
 	Warnings []string
 
 	page     string
+	json     string
 	requests int64
 }
 
@@ -295,7 +296,7 @@ func (s *scene) run(t *testing.T, newCommand func(*options.Options) query.Comman
 	if err := errors.Join(err, json.Unmarshal(encoded, &r)); err != nil {
 		t.Fatal(err)
 	}
-	r.page = page.String()
+	r.page, r.json = page.String(), string(encoded)
 	r.requests = requests.Load()
 	t.Logf("$ %s %s\n%s", o.Name, args, r.page)
 	return r

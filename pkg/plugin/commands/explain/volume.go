@@ -23,6 +23,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/delay"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // VolumeExplanation is the Explanation of the deletion of a PersistentVolume.
@@ -43,6 +44,8 @@ type VolumeExplanation struct {
 	// undeleteCommand is the plugin's command that brings the data back. It is zero if that command
 	// would refuse the volume.
 	undeleteCommand hint.Line
+	// eraseCommand erases a volume that its shield holds. It is zero if csi-provisioner would not do that.
+	eraseCommand hint.Line
 }
 
 // PersistentVolume explains whether the volume of a PersistentVolume would be deleted now. Like
@@ -62,21 +65,30 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 
 	// The verdict is that of the deleter's guards, which are the conditions for deleting a volume.
 	wait, guardFacts, verdict := waits.OfVolume(facts)
+	expl.wait = wait
+	if facts.IsHeldByShield() {
+		x.explainHeldByShield(ctx, expl, verdict)
+		return expl, nil
+	}
+
 	x.explainVerdict(expl, verdict)
+	if facts.SkipsSharingChecks() {
+		expl.skip(deleteguard.SharingChecks())
+	}
 	if recordsErr != nil {
 		expl.downgradeToUnknown(deleteguard.RecordCleared, recordsErr.Error())
 	}
-	expl.wait = wait
 	expl.setStatusFromVerdict(verdict)
 	if expl.Status == StatusBlocked && needsNoRepair(wait, verdict, facts) {
 		expl.Status = StatusWaiting
 	}
+	x.noteRival(expl, verdict)
 	x.noteRetention(ctx, expl)
 	expl.noteSentDeletion()
-
-	if verdict.InOwnDelay() && x.serving().HasRival {
-		expl.addNotef("Note that %s.", retention.NoPromise)
+	if x.Reader.Settings.OursPV(pv) {
+		expl.noteStaleShield(pv)
 	}
+
 	isWantedByOtherClaim := verdict.Claim != nil && verdict.Claim.UID != pv.Spec.ClaimRef.UID
 	if verdict.InOwnDelay() || isWantedByOtherClaim {
 		// The volume is kept for now, so it doesn't matter whether a sidecar is running.
@@ -265,6 +277,18 @@ func (x *Explainer) noteRetention(ctx context.Context, expl *VolumeExplanation) 
 		claimRef := pv.Spec.ClaimRef
 		expl.addNotef("Deleting the PVC can erase the data. To see when, run %s",
 			hint.Plugin("explain -n %s %s", claimRef.Namespace, claimRef.Name))
+	}
+}
+
+// noteRival adds that another sidecar may not keep a volume that csi-provisioner keeps.
+func (x *Explainer) noteRival(expl *VolumeExplanation, verdict deleteguard.Verdict) {
+	if !x.serving().HasRival || shield.Has(expl.PV) {
+		return
+	}
+	if verdict.InOwnDelay() {
+		expl.addNotef("Note that %s.", retention.NoPromise)
+	} else if verdict.Action == deleteguard.Keep || verdict.Action == deleteguard.HandOver {
+		expl.addNotef("That holds only for csi-provisioner. Another sidecar may serve the driver, and erase the volume.")
 	}
 }
 

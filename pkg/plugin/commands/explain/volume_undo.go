@@ -17,6 +17,8 @@ import (
 // This file tells the user how to get the data of a released volume back while the volume is still
 // kept: during its delete delay, while a claim requests it, or under the reclaim policy Retain.
 
+const deletionMayHaveBegun = "The driver may have been asked to delete the volume already, so its data may be gone."
+
 // addUndoAdvice adds the commands and notes for a volume that is kept by its delete delay, or by a
 // claim that requests it.
 func (x *Explainer) addUndoAdvice(
@@ -51,7 +53,7 @@ func (x *Explainer) addUndoAdvice(
 	claimRef := pv.Spec.ClaimRef
 	switch {
 	case rebind.DeletionBegun(pv):
-		expl.addNotef("The driver may have been asked to delete the volume already, so its data may be gone.")
+		expl.addNotef(deletionMayHaveBegun)
 	case rebind.Offers(facts.Volume.Class, pv) && facts.Claim == nil:
 		expl.addNotef("Its class rebinds: if PVC %s/%s is recreated in time, "+
 			"it automatically gets the volume, or a Warning that says why not.", claimRef.Namespace, claimRef.Name)
@@ -110,7 +112,7 @@ func (x *Explainer) undeleteCommandFor(pv *corev1.PersistentVolume, requester *c
 		return hint.Line{}
 	}
 
-	isBeingDeleted := pv.DeletionTimestamp != nil || rebind.DeletionBegun(pv)
+	isBeingDeleted := (pv.DeletionTimestamp != nil && !x.serving().Overlooks(pv)) || rebind.DeletionBegun(pv)
 	isRequestedUnderOtherName := requester != nil && requester.Name != claimRef.Name
 	// In a virtual cluster, the PersistentVolume may only stand for a volume of the host cluster,
 	// which the host erases together with the claim.

@@ -38,7 +38,8 @@ func (d *driver) explainDeletions() (inView []waitingObject, polled int) {
 		d.deletionWaits[pv.Name] = wait
 
 		isClaimNameInUse := guardFacts.Claim != nil
-		if verdict.InOwnDelay() && deleteguard.IsPolled(serverVersion, isClaimNameInUse) {
+		staysReleased := verdict.InOwnDelay() || facts.IsHeldByShield()
+		if staysReleased && deleteguard.IsPolled(serverVersion, isClaimNameInUse) {
 			polled++
 		}
 
@@ -139,7 +140,7 @@ func (d *driver) deleteDelayWarnings(pending []waitingObject) []string {
 	var warnings []string
 	if len(d.waitingPVs) > 0 && d.serving().HasRival {
 		warnings = append(warnings, "it is unknown whether delete delays are enforced, because another sidecar "+
-			"may serve the driver")
+			"may serve the driver. Only a volume that already has the shield is certain to stay for its delay")
 	}
 	if warning := d.heldSpaceWarning(pending); warning != "" {
 		warnings = append(warnings, warning)
