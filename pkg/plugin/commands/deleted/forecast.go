@@ -109,8 +109,9 @@ func (v *volume) nextDeletion(now time.Time, kept error) deletionForecast {
 // isHeldByShield reports whether only its shield keeps external-provisioner from deleting the released
 // volume, or from letting its Terminating PV go.
 func (v *volume) isHeldByShield() bool {
-	isDue := !deleteguard.Retains(v.pv) || v.pv.DeletionTimestamp != nil
-	return v.state == released && isDue && v.driver.serving.Overlooks(v.pv) && !v.deletionBegun()
+	isDue := v.state == released && !deleteguard.Retains(v.pv)
+	wouldGo := v.pv.DeletionTimestamp != nil && v.lacksClaim() && v.deletedClaim == nil
+	return (isDue || wouldGo) && v.driver.serving.Overlooks(v.pv) && !v.deletionBegun()
 }
 
 // describeShield returns the cause for a volume for which isHeldByShield is true.

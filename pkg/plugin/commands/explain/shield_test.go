@@ -24,11 +24,9 @@ func rolledBack(s *scene) {
 	s.fixedCluster["leases"][0].(*coordinationv1.Lease).Spec.HolderIdentity = new("controller-0")
 }
 
-// besideARival adds the leader Lease of a second csi-provisioner.
+// besideARival moves the leader Lease to a namespace in which the sidecar doesn't keep it.
 func besideARival(s *scene) {
-	rival := s.fixedCluster["leases"][0].(*coordinationv1.Lease).DeepCopy()
-	rival.Namespace = "other"
-	put(s, "leases", rival)
+	s.fixedCluster["leases"][0].SetNamespace("other")
 }
 
 func withShield(s *scene) {
@@ -85,6 +83,12 @@ func TestVolumeThatItsShieldHolds(t *testing.T) {
 		"deleted": {
 			steps: held("24h", pvDeleted), args: thePV, status: StatusBlocked, stuck: true,
 			explains: "stays Terminating.*undelete pv/pv-data", shows: "stays Terminating",
+		},
+		"requested from another namespace": {
+			steps: held("24h", func(s *scene) {
+				put(s, "persistentvolumeclaims", shopClaim("moved").Namespace("other").Volume("pv-data").Obj())
+			}),
+			args: thePV, explains: "bind the two before then: kubectl patch .* If nobody needs the data", stuck: true,
 		},
 		"without a shield": {
 			steps: steps{rolledBack, releasedWith("24h")}, args: thePV, stuck: true, shows: "InProgress", neverSays: "shield",
@@ -163,7 +167,7 @@ func TestStaleShield(t *testing.T) {
 		"its PVC":           {steps: steps{withShield}, explains: whileBound, neverSays: "left behind"},
 		"after a rollback":  {steps: steps{withShield, rolledBack}, explains: whileBound + ".*its volume is left behind", shows: whileBound},
 		"Retain":            {steps: steps{releasedWith("24h"), withShield, withRetain}, args: thePV, explains: retained, shows: retained},
-		"Retain, no ours":   {steps: steps{releasedWith("24h"), withShield, withRetain, rolledBack}, args: thePV, explains: retained, shows: retained},
+		"Retain, later":     {steps: steps{releasedWith("24h"), withShield, withRetain, rolledBack}, args: thePV, explains: retained, shows: retained},
 		"a Terminating PVC": {steps: steps{withShield, rolledBack, func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, explains: "left behind", shows: "left behind", neverSays: "erased immediately", stuck: true},
 	})
 }

@@ -19,7 +19,9 @@ import (
 // verdict is what csi-provisioner would do at the end of the delete delay.
 //
 // The plain kubectl commands that bring the data back are left out, because they would leave the shield behind.
-func (x *Explainer) explainHeldByShield(ctx context.Context, expl *VolumeExplanation, verdict deleteguard.Verdict) {
+func (x *Explainer) explainHeldByShield(
+	ctx context.Context, expl *VolumeExplanation, facts deleteguard.PVFacts, verdict deleteguard.Verdict,
+) {
 	// Only the checks apply. The request and the notes describe what csi-provisioner would do next.
 	ours := &VolumeExplanation{PV: expl.PV, Checks: expl.Checks, clock: x.clock}
 	x.explainVerdict(ours, verdict)
@@ -37,6 +39,9 @@ func (x *Explainer) explainHeldByShield(ctx context.Context, expl *VolumeExplana
 	}
 	if !x.noteLostNode(ctx, expl) {
 		expl.undeleteCommand = x.undeleteCommandFor(expl.PV, verdict.Claim)
+	}
+	if verdict.Claim == nil {
+		expl.noteRequestsFromOtherNamespaces(expl.PV, facts.Asking, "it stays only until its shield goes or csi-provisioner deletes it")
 	}
 
 	if ours.Answer == AnswerDelete {

@@ -65,21 +65,23 @@ func (x *Explainer) addUndoAdvice(
 	expl.undoCommands = append([]hint.Line{patchCommand}, createCommands...)
 
 	if requester == nil {
-		expl.noteRequestsFromOtherNamespaces(pv, facts)
+		expl.noteRequestsFromOtherNamespaces(pv, facts.Asking, facts.Delay.String())
 	}
 	return nil
 }
 
 // noteRequestsFromOtherNamespaces adds a note for each claim that requests the volume from outside
-// the deleted claim's namespace. Such a claim doesn't prevent the deletion.
-func (e *VolumeExplanation) noteRequestsFromOtherNamespaces(pv *corev1.PersistentVolume, facts deleteguard.PVFacts) {
-	for _, claim := range facts.Asking {
+// the deleted claim's namespace. Such a claim doesn't prevent the deletion, which outlook describes.
+func (e *VolumeExplanation) noteRequestsFromOtherNamespaces(
+	pv *corev1.PersistentVolume, asking []*corev1.PersistentVolumeClaim, outlook string,
+) {
+	for _, claim := range asking {
 		if claim.Namespace == pv.Spec.ClaimRef.Namespace {
 			continue
 		}
 		e.addNotef("PVC %s/%s in another namespace requests the volume, but that does not prevent its deletion: %s. "+
 			"If that namespace is allowed to have the data, bind the two before then: %s",
-			claim.Namespace, claim.Name, facts.Delay, hint.Command(remedy.Bind(pv, claim)))
+			claim.Namespace, claim.Name, outlook, hint.Command(remedy.Bind(pv, claim)))
 	}
 }
 
