@@ -27,6 +27,8 @@ func rolledBack(s *scene) {
 // besideARival moves the leader Lease to a namespace in which the sidecar doesn't keep it.
 func besideARival(s *scene) {
 	s.fixedCluster["leases"][0].SetNamespace("other")
+	sidecar := &s.fixedCluster["pods"][0].(*corev1.Pod).Spec
+	sidecar.Containers = append(sidecar.Containers, corev1.Container{Name: "driver", Args: []string{"--drivername=" + driverName}})
 }
 
 func withShield(s *scene) {
@@ -192,9 +194,9 @@ func TestOnlyAShieldProtectsFromARival(t *testing.T) {
 	const mayErase = "another sidecar may serve the driver and erase its files"
 	export := steps{besideARival, releasedWith("24h"), inDirectory("/")}
 	expectAnswers(t, map[string]trouble{
-		"no shield": {steps: export, args: thePV, explains: mayErase + ".*might not be enforced", shows: mayErase, neverSays: "will keep", stuck: true},
-		"a shield":  {steps: slices.Concat(export, steps{withShield}), args: thePV, explains: "will keep", shows: "will keep", neverSays: mayErase + "|Note that", stuck: true},
-		"Bound":     {steps: steps{besideARival, inDirectory("/")}, explains: mayErase, neverSays: "will keep", stuck: true},
+		"no shield": {steps: export, args: thePV, explains: mayErase + ".*might not be enforced", shows: mayErase, neverSays: "will keep"},
+		"a shield":  {steps: slices.Concat(export, steps{withShield}), args: thePV, explains: "will keep", shows: "will keep", neverSays: mayErase + "|Note that"},
+		"Bound":     {steps: steps{besideARival, inDirectory("/")}, explains: mayErase, neverSays: "will keep"},
 	})
 }
 
