@@ -74,7 +74,7 @@ func (a adviser) nextSteps() []string {
 	case byRestart:
 		return a.offerRestart(restarting)
 	case byManualSteps:
-		return []string{"To finish manually, " + a.manualSteps(r.plans), undo.RestoreWarning}
+		return []string{a.finishManually(r.plans), undo.RestoreWarning}
 	case byLastSteps:
 		return a.afterSuccess()
 	case byScalingUp:

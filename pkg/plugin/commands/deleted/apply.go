@@ -24,6 +24,7 @@ func (u *undeleter) run(ctx context.Context, requests []request, a adviser) unde
 	if u.dryRun == dryRunNone {
 		u.finishRepairs(ctx, results)
 		u.awaitBinder(ctx, requests, results)
+		u.removeShields(ctx, results)
 	}
 	return u.reportOn(ctx, results, a)
 }
@@ -130,10 +131,10 @@ func (u *undeleter) attempt(ctx context.Context, r request, protectErr, conflict
 	case isStillTerminating:
 		return res, fmt.Errorf("%w, because it changed while the command ran", errNotRecreated)
 	case r.isRepairOf(p.volume):
-		// finishRepairs waits for the claim, and corrects the outcome if it isn't Bound.
+		// finishRepairs waits for the claim, and corrects the outcome if it isn't Bound. An old doubt
+		// isn't reported, because the steps that end it would delete a claim that works.
 		res.plan = p
 		res.Outcome = outcomeBound
-		res.Doubt = u.doubtAbout(p.volume)
 		return res, nil
 	case p.retainOnlyReason != nil:
 		res.plan = p

@@ -45,6 +45,9 @@ type clusterState struct {
 	workloadsByNamespace map[string]workloads
 	// reverted names the PVs on which the API server has not kept the Retain that undelete wrote.
 	reverted sets.Set[string]
+	// retainedUnderClaim names the PVs that this run gave Retain while their claim still had them.
+	// managedFields don't show that if the release has followed within the same second.
+	retainedUnderClaim sets.Set[string]
 	// doubts say, by PV name, why a write of undelete may have come too late to save the data.
 	doubts map[string]string
 

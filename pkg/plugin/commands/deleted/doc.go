@@ -10,6 +10,8 @@
 //   - The binder is the controller in kube-controller-manager that binds claims to PVs.
 //   - A receipt is the annotation in which undelete records on a PV what it has done.
 //   - A doubt is a reason why the data may be gone, although the PV still exists.
+//   - A proof shows that no deletion has begun. Only then is the data called safe.
+//   - The shield hides a PV from external-provisioner during its delete delay. See package shield.
 //   - A claim is recreated if it has got a new volume, the interim volume, while the volume of an
 //     earlier claim of its name still exists.
 //   - A PV is recreated if undelete has replaced the Terminating object with a new one. That is a
@@ -22,8 +24,8 @@
 //  1. connect.go connects to the API server, and read.go reads the objects.
 //  2. clusterstate.go indexes them.
 //  3. volume.go describes a PV and its claim, and driver.go the sidecar that would delete it.
-//  4. risk.go says whether the data is about to be erased, and safety.go until when it is safe.
-//     doubt.go finds the signs that it may have been erased already.
+//  4. risk.go says whether the data is about to be erased, and safety.go until when it is protected.
+//     doubt.go finds the signs that it may have been erased already, and proof.go those that it hasn't.
 //
 // # The command deleted
 //
@@ -64,6 +66,7 @@
 //   - recreate.go replaces a Terminating PV with the successor that successor.go builds.
 //   - repair.go gets a claim that wasn't deleted Bound to that successor.
 //   - managers.go restores the managedFields of a replaced PV or claim.
+//   - unshield.go removes the shield of a rescued PV if csi-provisioner isn't there to do that.
 //   - reverted.go reports a Retain that the API server has not kept.
 //   - unclaimed.go shows the PVs that have lost their claimRef.
 //   - overlooked.go warns about deleted claims that the user hasn't named.

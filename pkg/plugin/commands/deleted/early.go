@@ -107,7 +107,7 @@ func (u *undeleter) retainAll(ctx context.Context, volumes []*volume) []error {
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil && deleteguard.Retains(written) {
-			u.retained.Insert(written.Name)
+			u.noteRetained(volumes[i])
 		}
 	})
 	return errs

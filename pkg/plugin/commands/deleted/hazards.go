@@ -29,7 +29,7 @@ func (r *rescue) unprotectedVolumeCause(p plan) string {
 			return v.copyWarning()
 		case v.mayBeTerminatingButIntact():
 			return v.unknownAttachmentsError().Error()
-		case v.vanishesWithRetain():
+		case v.vanishesWithRetain() && !v.isHiddenByShield():
 			return "PersistentVolume " + v.pv.Name + " of an earlier PVC is being deleted, and is still attached. " +
 				saveWithoutRestart
 		}

@@ -7,9 +7,10 @@ import (
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
-// This file builds the patches with which undelete retains and reserves a PV.
+// This file builds the patches with which undelete retains and reserves a PV, and removes its shield.
 
 // mergePatch is a JSON merge patch of a PV. A nil value in one of its maps removes that key.
 type mergePatch struct {
@@ -46,6 +47,7 @@ func withReceipt(r receipt, resourceVersion string) mergePatch {
 //
 // The patch applies only to the version of the PV on which the plan rests. The write with which the
 // sidecar marks the start of a deletion is conditional too, so only one of the two succeeds.
+// The shield must stay, because external-provisioner goes by the phase, which is still Released.
 func (p plan) reservePatch(restart *restartRecord) mergePatch {
 	patch := withReceipt(p.newReceipt(restart), p.pv.ResourceVersion)
 
@@ -86,4 +88,14 @@ func (v *volume) retainPatch() mergePatch {
 	patch.Metadata.ResourceVersion = v.pv.ResourceVersion
 	patch.Spec.Policy = corev1.PersistentVolumeReclaimRetain
 	return patch
+}
+
+// unshieldPatch returns the patch that removes the shield from this version of the PV.
+func unshieldPatch(pv *corev1.PersistentVolume) []byte {
+	var patch mergePatch
+	patch.Metadata.ResourceVersion = pv.ResourceVersion
+	patch.Metadata.Annotations = shield.Remove(pv)
+	// This can't fail, because the patch has only strings.
+	body, _ := json.Marshal(patch)
+	return body
 }

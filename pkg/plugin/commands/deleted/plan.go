@@ -33,8 +33,10 @@ type plan struct {
 	// interim is the volume that a recreated claim has got. It is nil in other situations, and if
 	// that volume is missing.
 	interim *volume
-	// safety says until when the data is certain to be intact.
+	// safety says until when the volume is protected.
 	safety safety
+	// isIntact reports that there is proof that no deletion began before that protection.
+	isIntact bool
 
 	// retainOnlyReason is why the volume only gets Retain, and isn't reserved yet. It is nil if the
 	// volume can be reserved.

@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file has the first writes after the cluster state is read, which keep the data from being erased
@@ -111,11 +112,11 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 		u.reverted.Insert(v.pv.Name)
 		return nil
 	}
-	u.retained.Insert(v.pv.Name)
+	u.noteRetained(v)
 
-	// Without a claim, only an attachment has kept the volume from being erased, and the write was
-	// not conditional on that attachment.
-	reliedOnAttachment := v.deletedClaim == nil && v.awaitsDetach()
+	// Without a claim or a shield, only an attachment has kept the volume from being erased, and
+	// the write was not conditional on that attachment.
+	reliedOnAttachment := v.deletedClaim == nil && !shield.Has(v.pv) && v.awaitsDetach()
 	switch {
 	case reliedOnAttachment && v.mayBeErasedByRival():
 		u.keepDoubt(ctx, v, rivalDoubt)
@@ -123,6 +124,14 @@ func (u *undeleter) setRetain(ctx context.Context, v *volume) error {
 		u.keepDoubt(ctx, v, "it may have been detached before it got the reclaim policy Retain")
 	}
 	return nil
+}
+
+// noteRetained remembers that the volume has got Retain, in the state in which it was read.
+func (u *undeleter) noteRetained(v *volume) {
+	u.retained.Insert(v.pv.Name)
+	if v.state == terminating {
+		u.retainedUnderClaim.Insert(v.pv.Name)
+	}
 }
 
 // keepDoubt remembers a doubt, which may be "", until the reservation records it. That reservation

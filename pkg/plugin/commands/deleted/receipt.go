@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // receipt is what undelete records on a PV, as JSON in the annotation wellknown.AnnUndeleted. A
@@ -22,6 +23,8 @@ type receipt struct {
 	// SafeUntil is the time before which no deletion could have begun. It is zero if the reservation
 	// may have come too late.
 	SafeUntil time.Time `json:"safeUntil,omitzero"`
+	// Intact reports that the reservation had proof that no deletion had begun. It erases that proof.
+	Intact bool `json:"intact,omitempty"`
 	// Released is the time of the release. It is set only if SafeUntil is missing because a read has
 	// failed, and lets a later run confirm the delete delay.
 	Released time.Time `json:"released,omitzero"`
@@ -53,19 +56,24 @@ type restartRecord struct {
 // receiptOf returns the receipt on a PV that has a claimRef. It returns the zero receipt if there
 // is no valid one, or if the claimRef has got another name since it was written.
 func receiptOf(pv *corev1.PersistentVolume) receipt {
-	text := pv.Annotations[wellknown.AnnUndeleted]
-	if text == "" {
-		return receipt{}
+	if r := parseReceipt(pv); cmp.Or(r.To, r.From) == pv.Spec.ClaimRef.Name {
+		return r
 	}
+	return receipt{}
+}
 
+// parseReceipt returns the receipt on the PV whichever claim it is about, or the zero receipt.
+func parseReceipt(pv *corev1.PersistentVolume) receipt {
 	var r receipt
-	if err := json.Unmarshal([]byte(text), &r); err != nil {
-		return receipt{}
-	}
-	if cmp.Or(r.To, r.From) != pv.Spec.ClaimRef.Name {
+	if text := pv.Annotations[wellknown.AnnUndeleted]; text == "" || json.Unmarshal([]byte(text), &r) != nil {
 		return receipt{}
 	}
 	return r
+}
+
+// hasReceiptWithoutProof reports whether any earlier rescue of the volume lacked proof that it was intact.
+func hasReceiptWithoutProof(pv *corev1.PersistentVolume) bool {
+	return pv.Annotations[wellknown.AnnUndeleted] != "" && !parseReceipt(pv).Intact
 }
 
 // receipt returns lastReceipt, or the zero receipt if the volume's claim has been deleted again.
@@ -102,15 +110,17 @@ func (v *volume) lastRestart() *restartRecord {
 // isRescued reports whether undelete has brought the volume back into use.
 func (v *volume) isRescued() bool { return v.state == inUse && v.receipt().From != "" }
 
-// needsNewReceipt reports whether a reserved volume's receipt fails to record a doubt, or records one
-// that has ended. A deadline stays even if it doesn't show that the data is safe, because the PV may
-// only have been restored from a backup.
+// needsNewReceipt reports whether a reserved volume's receipt fails to record a doubt or the
+// shield, or records a doubt that has ended. Otherwise a deadline stays even if it doesn't show that the
+// volume was protected, because the PV may only have been restored from a backup.
 func (s *clusterState) needsNewReceipt(p plan) bool {
 	if p.safety.until.IsZero() {
 		// A later run that can see the sidecar may have no doubt about a manual reservation.
 		return p.receipt().From == "" && s.inventory.Err() == nil
 	}
-	return p.receipt().isDoubtful()
+	// The shield is about to go, and the next run must still see that it has protected the volume.
+	reliesOnShield := shield.Has(p.pv) && !p.receiptCovers(s.now)
+	return p.receipt().isDoubtful() || reliesOnShield
 }
 
 // newReceipt returns the receipt that the plan's reservation writes. restart may be nil.
@@ -119,6 +129,7 @@ func (p plan) newReceipt(restart *restartRecord) receipt {
 		// A renamed volume keeps its name from before --as-claim, so that this name still finds it.
 		From:      cmp.Or(p.formerName(), p.claimKey.Name),
 		SafeUntil: p.safety.until,
+		Intact:    p.isIntact && !p.safety.until.IsZero(),
 		Restart:   restart,
 	}
 	if r.isDoubtful() {

@@ -42,8 +42,10 @@ var (
 // would stay Terminating, and a later deletion would leak the volume. It sets v.pv to the PV that
 // is to be copied or, in a dry run, to the PV as it would be afterwards.
 func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
-	// The new PV is released anew, so the reasons for a doubt will look outdated.
-	u.keepDoubt(ctx, v, u.doubtAbout(v))
+	if v.lacksClaim() {
+		// The new PV is released anew, so the reasons for a doubt will look outdated.
+		u.keepDoubt(ctx, v, u.doubtAbout(v))
+	}
 	v.pv = withPendingExpansion(v.pv, v.boundClaim)
 	if u.dryRun == dryRunNone {
 		u.printManifest(v.pv)

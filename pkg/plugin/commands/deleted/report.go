@@ -43,6 +43,7 @@ func (u *undeleter) newReport(flags request, results []*result) undeleteReport {
 	}
 	notes := []string{report.retainNote()}
 	for _, res := range results {
+		res.CheckFiles = res.hasProtected() && res.Doubt == "" && !res.isIntact
 		notes = append(notes, res.notes...)
 	}
 	report.Notes = distinct(notes)
@@ -112,7 +113,7 @@ func (r undeleteReport) resultNamer() func(*result) string {
 	return (*result).name
 }
 
-// err returns an error unless all volumes are safe, and reserved or bound.
+// err returns an error unless all volumes are protected, and reserved or bound.
 func (r undeleteReport) err() error {
 	var failed []string
 	for _, res := range r.Results {
@@ -146,6 +147,9 @@ func (r undeleteReport) WriteTable(page *query.Page, _ bool) {
 
 // writeDetails adds the indented lines below the summary of a result.
 func (r undeleteReport) writeDetails(page *query.Page, res *result) {
+	if res.CheckFiles {
+		page.Linef("  %s", checkFilesAdvice)
+	}
 	if !res.DeleteAt.IsZero() {
 		page.Linef("  The volume will be erased at %s.", timeCell(res.DeleteAt))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file reserves a volume for the next claim of a name, and checks that the reservation holds.
@@ -61,14 +62,14 @@ func (u *undeleter) reserve(ctx context.Context, p plan, res *result) error {
 }
 
 // confirmInTime returns why the data may be gone although the reservation has succeeded, or "" if
-// the data is safe. A sidecar that isn't allowed to write PVs deletes a volume without marking its
+// it came in time. A sidecar that isn't allowed to write PVs deletes a volume without marking its
 // PV, so the success of a conditional write alone proves nothing.
 func (u *undeleter) confirmInTime(ctx context.Context, p plan) (doubt string) {
 	writtenAt := u.client.now()
 	if !p.safety.covers(writtenAt) {
 		return u.recordDoubt(ctx, p, safety{doubt: p.safety.doubt})
 	}
-	reliesOnClass := p.state == released && !deleteguard.Retains(p.pv) && p.class != nil
+	reliesOnClass := p.state == released && !deleteguard.Retains(p.pv) && !shield.Has(p.pv) && p.class != nil
 	if !reliesOnClass {
 		return ""
 	}

@@ -122,14 +122,29 @@ func (a adviser) manualResolution(refusals []refusal) string {
 		return ""
 	}
 	if needed.Has(restartManually) {
-		return "To finish manually, " + a.manualSteps(plans)
+		return a.finishManually(plans)
 	}
-	return "Once that has changed, run undelete again. To accept the risk instead, " + a.manualSteps(plans)
+	// Waiting is the better choice, so the other one has no command to paste.
+	return "Once that has changed, run undelete again. To accept the risk instead, " +
+		a.manualSteps(plans, "run undelete with --reserve-now.")
 }
 
-// manualSteps says how to replace the claims of the plans without --restart. It gives no command
-// that deletes, because such a command could be pasted too late.
-func (a adviser) manualSteps(plans []plan) string {
+// finishManually returns the manual steps with their commands.
+func (a adviser) finishManually(plans []plan) string {
+	// Once a new claim is Bound, its name would ask for another volume, such as the interim one.
+	var volumes []string
+	for _, p := range lists.Filter(plans, plan.replacesClaim) {
+		volumes = appendNew(volumes, "pv/"+p.pv.Name)
+	}
+	reserve := "run: " + hint.Command(a.commands().ReserveNow(argumentsOf(plans)))
+	return "To finish manually, " + a.manualSteps(plans, reserve) +
+		" If a new PVC is Lost, because its manifest was saved from the cluster, run: " +
+		hint.Command(a.commands().Protect(volumes))
+}
+
+// manualSteps says how to replace the claims of the plans without --restart. reserve is the first step
+// if a volume isn't reserved yet. No step has a command that deletes, because that could be pasted too late.
+func (a adviser) manualSteps(plans []plan, reserve string) string {
 	plans = lists.Filter(plans, plan.replacesClaim)
 	var claims, claimsToDelete []string
 	var pinned []*corev1.Pod
@@ -148,18 +163,18 @@ func (a adviser) manualSteps(plans []plan) string {
 
 	var steps []string
 	if needsReservation {
-		steps = append(steps, "run undelete with --reserve-now")
+		steps = append(steps, reserve)
 	}
 	if len(pinned) > 0 {
 		// Stopping a pinned pod doesn't help, because its replacement would hold the claim too.
-		steps = append(steps, "scale the application to zero")
+		steps = append(steps, "scale the application to zero.")
 	}
 	steps = appendNew(steps,
-		formatNames("delete the PVC[|s] %s", claimsToDelete),
-		formatNames("stop pod[|s] %s in the application's own way", podNames(unpinned)),
+		formatNames("delete the PVC[|s] %s.", claimsToDelete),
+		formatNames("stop pod[|s] %s in the application's own way.", podNames(unpinned)),
 		formatNames("wait for the deleted PVC[|s] %s to go, and redeploy.", claims),
 	)
-	return strings.Join(steps, ". Then ")
+	return strings.Join(steps, " Then ")
 }
 
 // ownClaimAdvice says how to get at the plan's volume through a separate claim.

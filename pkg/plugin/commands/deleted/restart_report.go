@@ -31,6 +31,9 @@ func (o *undeleteCommand) runRestart(ctx context.Context, u *undeleter) undelete
 		res.Released = before.newResult(before.plans[i]).Released
 		results = append(results, res)
 	}
+	if u.dryRun == dryRunNone && !end.rescue.hasWrongUID() {
+		u.removeShields(ctx, results)
+	}
 
 	a := adviser{rescue: end.rescue, request: o.requests[0], results: results}
 	report := u.newReport(a.request, results)
@@ -49,7 +52,7 @@ func (e restartResult) resultOf(p plan, retained sets.Set[string]) *result {
 	}
 	outcome, err := e.outcomeOf(p)
 	res.Outcome = outcome
-	if outcome == outcomeBound || outcome == outcomeRetained || outcome == outcomeReserved {
+	if res.hasProtected() {
 		res.Doubt = e.rescue.remainingDoubt(p)
 	}
 	res.conclude(err)

@@ -29,6 +29,8 @@ type result struct {
 	Cause string `json:"cause,omitempty"`
 	// Doubt is why the data may be gone.
 	Doubt string `json:"doubt,omitempty"`
+	// CheckFiles reports that the volume is protected, and that there is neither a doubt nor a proof.
+	CheckFiles bool `json:"checkFiles,omitempty"`
 	// Next is the advice for this claim, and for those that must restart together with it.
 	Next string `json:"next,omitempty"`
 	// Candidates are the volumes among which the user must choose.
@@ -45,6 +47,8 @@ type result struct {
 	notes []string
 	// err is the error behind Cause.
 	err error
+	// isIntact reports that there is proof that no deletion has begun. Doubt overrides it.
+	isIntact bool
 	// keepsRetain reports that the chosen volume has Retain, although its class doesn't ask for that.
 	keepsRetain bool
 	// plan is zero unless the command has done all that it can do for the volume.
@@ -76,6 +80,7 @@ func (s *clusterState) newResult(p plan) *result {
 
 	res.Claim = cmp.Or(p.request.Claim, p.claimKey.Name)
 	res.Volume = p.pv.Name
+	res.isIntact = p.isIntact
 	res.Created = waits.CreatedAt(p.pv)
 	res.DeleteAt = p.deletion(s.now).at
 	if p.state == released {
@@ -87,12 +92,17 @@ func (s *clusterState) newResult(p plan) *result {
 // conclude records the request's error, which may be nil, and decides whether it has succeeded.
 // Outcome and Doubt must be set first.
 func (r *result) conclude(err error) {
-	isSafe := err == nil && r.Doubt == ""
-	r.Success = isSafe || r.Outcome == outcomeSkipped
+	isRescued := err == nil && r.Doubt == ""
+	r.Success = isRescued || r.Outcome == outcomeSkipped
 	r.err = err
 	if err != nil {
 		r.Cause = err.Error()
 	}
+}
+
+// hasProtected reports whether the outcome is one in which something keeps the volume.
+func (r *result) hasProtected() bool {
+	return r.Outcome == outcomeReserved || r.Outcome == outcomeBound || r.Outcome == outcomeRetained
 }
 
 // isUnresolved reports whether the result is a failure for which the advice has no next step.
@@ -227,21 +237,32 @@ func (r *result) age(now time.Time) string {
 	return "created " + ago(r.Created, now) + ", released " + ago(r.Released, now)
 }
 
+// checkFilesAdvice follows the summary of a result that has CheckFiles.
+const checkFilesAdvice = "Check its files: nothing shows that it was protected all along."
+
 // summary returns the line that follows the result's name in the output, without a final period.
 func (r *result) summary() string {
 	switch {
 	case r.Doubt != "":
 		return "reserved, but the data may be gone: " + strings.Join(appendNew(nil, r.Doubt, r.Cause), "; ")
 	case r.Outcome == outcomeRetained:
-		return "the data is safe, but " + r.Cause
+		return r.assurance("data") + ", but " + r.Cause
 	case r.Outcome == outcomeReserved && r.Cause != "":
 		return "reserved, but " + r.Cause
 	case r.Cause != "":
 		return r.Outcome + ": " + r.Cause
 	case r.Outcome == outcomeBound:
-		return "the data is safe, and bound to this PVC"
+		return r.assurance("data") + ", and bound to this PVC"
 	case r.plan.situation == claimRecreated:
-		return "the old data is safe, but not in use yet"
+		return r.assurance("old data") + ", but not in use yet"
 	}
-	return "the data is safe, and reserved for the next PVC of this name"
+	return r.assurance("data") + ", and reserved for the next PVC of this name"
+}
+
+// assurance returns the most that can be said of a volume without a doubt. Nothing else calls data safe.
+func (r *result) assurance(data string) string {
+	if r.isIntact {
+		return "the " + data + " is safe"
+	}
+	return "the volume is protected now"
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file says whether a volume's data is about to be erased, and whether a write can still save it.
@@ -60,7 +61,17 @@ func (v *volume) isDetachCertainlyAwaited() bool {
 	// csi-provisioner always waits for the detach. external-provisioner waits only if the driver
 	// can publish volumes, which the attacher's finalizer shows.
 	isDeletedByCSIProvisioner := v.driver.serving.IsOurs() && v.driver.objects.Settings.OursPV(v.pv)
-	return isDeletedByCSIProvisioner || slices.ContainsFunc(v.pv.Finalizers, undo.IsAttacherFinalizer)
+	return isDeletedByCSIProvisioner || v.hasAttacherFinalizer()
+}
+
+func (v *volume) hasAttacherFinalizer() bool {
+	return slices.ContainsFunc(v.pv.Finalizers, undo.IsAttacherFinalizer)
+}
+
+// isHiddenByShield reports whether the volume has lost its claim, and its shield keeps the sidecar
+// from deleting it even if its PV is deleted.
+func (v *volume) isHiddenByShield() bool {
+	return v.lacksClaim() && shield.Has(v.pv) && v.driver.serving.IsOriginal() && !v.deletionBegun()
 }
 
 // mayAwaitDetach reports whether awaitsDetach is unknown, because the VolumeAttachments can't be
@@ -71,19 +82,19 @@ func (v *volume) mayAwaitDetach() bool {
 	return isAttachmentUnknown && v.lacksClaim() && !v.deletionBegun() && !v.driver.notCSI
 }
 
-// isTerminatingButIntact reports whether the PV was deleted along with its claim, but the data is
-// certain to be intact, because the deleted claim or an attachment still has the volume.
+// isTerminatingButIntact reports whether the PV was deleted along with its claim, but that hasn't
+// erased the data, because the deleted claim or an attachment still has the volume, or the shield hides it.
 func (v *volume) isTerminatingButIntact() bool {
 	if v.pv.DeletionTimestamp == nil {
 		return false
 	}
-	return v.deletedClaim != nil || v.awaitsDetach()
+	return v.deletedClaim != nil || v.awaitsDetach() || v.isHiddenByShield()
 }
 
 // mayBeTerminatingButIntact reports whether isTerminatingButIntact is unknown, because the
 // VolumeAttachments can't be read.
 func (v *volume) mayBeTerminatingButIntact() bool {
-	return v.pv.DeletionTimestamp != nil && v.deletedClaim == nil && v.mayAwaitDetach()
+	return v.pv.DeletionTimestamp != nil && v.deletedClaim == nil && v.mayAwaitDetach() && !v.isHiddenByShield()
 }
 
 var errAttachmentsUnknown = errors.New(

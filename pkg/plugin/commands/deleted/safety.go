@@ -6,10 +6,11 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	pkgvolume "github.com/csi-sidecars/external-provisioner/pkg/volume"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
-// safety says until when a volume's data is certain to be intact, and so whether a write comes in
-// time to save it.
+// safety says until when a volume is protected from deletion, and so whether a write comes in time to
+// save it. It doesn't rule out a deletion that began before the protection: proof.go does that.
 type safety struct {
 	// until is the time before which DeleteVolume isn't called. It is zero if DeleteVolume may have
 	// been called at any time.
@@ -37,8 +38,9 @@ func (v *volume) safetyAt(now time.Time) safety {
 		return safety{doubt: doubt}
 	}
 	// A terminating volume is safe because no deletion begins before the PV is Released, and
-	// undelete's write applies only to the version that was read.
-	if deleteguard.Retains(v.pv) || v.state == terminating {
+	// undelete's write applies only to the version that was read. Likewise, none begins before the
+	// shield is removed, whichever program runs and even after the delete delay.
+	if deleteguard.Retains(v.pv) || v.state == terminating || shield.Has(v.pv) {
 		return noCountdown(now)
 	}
 	countdown := v.safetyOfDelay(now)

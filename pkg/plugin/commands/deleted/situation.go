@@ -22,7 +22,7 @@ const (
 	// claimTerminating means that the deleted claim still has the volume.
 	claimTerminating
 	// volumeTerminating means that the PV is deleted too, and stays only as long as the deleted
-	// claim or a pod has it.
+	// claim or a pod has it, or its shield hides it.
 	volumeTerminating
 	// claimRecreated means that a claim of the name has another volume, the interim volume.
 	claimRecreated
@@ -50,6 +50,7 @@ func (s *clusterState) newPlan(v *volume, r request) plan {
 		existingClaim: claim,
 		situation:     s.situationOf(v, claim),
 		safety:        s.safetyOf(v),
+		isIntact:      s.isIntact(v, r),
 	}
 	if p.situation == claimRecreated {
 		p.interim = s.volumeOf(claim)

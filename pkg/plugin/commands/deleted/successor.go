@@ -63,6 +63,8 @@ func successorOf(old *corev1.PersistentVolume) *corev1.PersistentVolume {
 		Spec:        *old.Spec.DeepCopy(),
 	}
 
+	// The proof is about the old PV. The shield stays, because Retain could be reverted on the new one.
+	delete(pv.Annotations, wellknown.AnnIntact)
 	// Users take the newest volume for the empty one, so the commands keep showing the original age.
 	metav1.SetMetaDataAnnotation(&pv.ObjectMeta, wellknown.AnnFirstCreated, waits.CreatedAt(old).Format(time.RFC3339))
 	return pv

@@ -32,9 +32,9 @@ Usage: kubectl csi-provisioner undelete CLAIM... -n NAMESPACE [flags]
        kubectl csi-provisioner undelete pv/VOLUME... [flags]
        kubectl csi-provisioner undelete --all -n NAMESPACE [flags]
 
-It exits with 0 if every volume is safe and reserved or bound. It exits with 1
-if one is refused, is still in use by a pod, may have lost its data, or is not
-ready in time, and with 2 if the command line is invalid.`
+It exits with 0 if every volume is protected and reserved or bound. It exits
+with 1 if one is refused, is still in use by a pod, may have lost its data, or
+is not ready in time, and with 2 if the command line is invalid.`
 
 // undeleteCommand is the command undelete. This file has its flags and their validation, and
 // answer.go runs it.

@@ -39,6 +39,7 @@ type undeleter struct {
 
 func (o *undeleteCommand) newUndeleter(s *clusterState, c *connection) *undeleter {
 	s.reverted = sets.New[string]()
+	s.retainedUnderClaim = sets.New[string]()
 	s.doubts = map[string]string{}
 	return &undeleter{
 		clusterState: s,
@@ -58,6 +59,7 @@ func (u *undeleter) readAgain(ctx context.Context) error {
 		return err
 	}
 	s.reverted = u.reverted
+	s.retainedUnderClaim = u.retainedUnderClaim
 	s.doubts = u.doubts
 	u.clusterState = s
 	return nil
