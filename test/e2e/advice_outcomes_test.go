@@ -349,6 +349,6 @@ func TestUndeleteAfterRetainOnAStuckDeletion(t *testing.T) {
 	in.wantIntact(in.data)
 	in.run("kubectl annotate pv VOLUME " + wellknown.AnnDeletionBegun + "-")
 	in.operator.passBy() // The change ends the backoff, so another attempt would have erased the volume by now.
-	in.wantAnswer(in.Cluster.Kubeconfig(), undelete, 0, "the data is safe")
+	in.wantAnswer(in.Cluster.Kubeconfig(), undelete, 0, saysCheck)
 	in.wantDataAfterDeploy()
 }

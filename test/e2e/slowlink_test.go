@@ -106,7 +106,7 @@ func TestCommandsOnASlowLink(t *testing.T) {
 		s.lead("storage")
 		wantOutput(t, s.askSlowly(t, review, "status"), "Sidecar active")
 		wantOutput(t, s.askSlowly(t, review, "deleted -n shop"), " 2d21h ")
-		wantOutput(t, s.askSlowly(t, review, "undelete -n shop gone --dry-run"), "the data is safe")
+		wantOutput(t, s.askSlowly(t, review, "undelete -n shop gone --dry-run"), "the volume is protected now")
 	})
 	run("a sidecar that has stopped stays down", func(t *testing.T, s *stage) {
 		s.run("storage", podLikeSidecar("a", stagedDriver, "--leader-election"))

@@ -20,6 +20,7 @@ import (
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	leaderelection "github.com/csi-sidecars/external-provisioner/pkg/cluster/election"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 	"github.com/csi-sidecars/external-provisioner/test/util/await"
 	"github.com/csi-sidecars/external-provisioner/test/util/cluster"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
@@ -47,7 +48,14 @@ func newDoubtedRescue(t *testing.T) *doubtedRescue {
 	return d
 }
 
+// stripShield leaves the PersistentVolume as it is once a deletion can begin. No sidecar must be running.
+func (s *environment) stripShield(name string) {
+	s.t.Helper()
+	s.changePV(name, func(pv *corev1.PersistentVolume) { pv.Annotations = shield.Remove(pv).AppliedTo(pv).Annotations })
+}
+
 func (d *doubtedRescue) removeDelay() {
+	d.stripShield(d.data.pv.Name)
 	d.setDeleteDelay(d.class, "0")
 	d.changePV(d.data.pv.Name, func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeleteDelay) })
 }
@@ -186,6 +194,7 @@ func TestDoubtLastsUntilTheFilesAreFound(t *testing.T) {
 			t.Run(way+"/"+fate, func(t *testing.T) {
 				t.Parallel()
 				d := newDoubtedRescue(t)
+				d.stripShield(d.data.pv.Name)
 				enter(d)
 				if isErased {
 					d.erase()

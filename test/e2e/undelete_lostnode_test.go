@@ -43,5 +43,5 @@ func TestUndeleteWaitsForALostNode(t *testing.T) {
 	}
 
 	cluster.Create(t, nodes.Create, fixture.Node(retired, map[string]string{key: retired}))
-	s.wantAnswer(admin, "undelete data", 0, "the old data is safe")
+	s.wantAnswer(admin, "undelete data", 0, "but not in use yet")
 }

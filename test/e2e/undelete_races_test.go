@@ -131,7 +131,9 @@ func TestUndeleteWhileTheDelayIsCutShort(t *testing.T) {
 // The workstation's clock is two days behind that of the API server, by which the delay has ended.
 func TestUndeleteGoesByTheClockOfTheCluster(t *testing.T) {
 	t.Parallel()
-	s, _, _ := withDeletedClaim(t)
+	s, _, data := withDeletedClaim(t)
+	s.killIdle()
+	s.stripShield(data.pv.Name)
 	ahead := interceptAPI(t, s.Cluster.Kubeconfig(), func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Date", time.Now().Add(48*time.Hour).UTC().Format(http.TimeFormat))
 		return false

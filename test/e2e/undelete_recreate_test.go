@@ -191,7 +191,7 @@ func TestUndeleteAfterTheFinalizerWasRemoved(t *testing.T) {
 				s.passBy()
 			}
 
-			wantOutput(t, ws.Obey("kubectl csi-provisioner deleted -n "+s.Namespace), "the data is safe")
+			wantOutput(t, ws.Obey("kubectl csi-provisioner deleted -n "+s.Namespace), saysCheck)
 			stopPod()
 			detach()
 			s.passBy()

@@ -42,6 +42,7 @@ func withDeletedClaim(t *testing.T) (s *environment, class string, data userData
 	class = s.Class(t, fixture.Class("c").Annotation(wellknown.AnnDeleteDelay, "24h"))
 	s.startLeader(controllerPod)
 	data = s.createAndFill("data", class)
+	s.awaitNextSecond() // The sidecar may give no proof for a release in the second of its start.
 	s.release(data.pv)
 	s.awaitPromise(data.pv.Name, 24*time.Hour)
 	return s, class, data

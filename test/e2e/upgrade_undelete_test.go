@@ -50,9 +50,9 @@ func TestReleasesReadEachOthersDoubts(t *testing.T) {
 				out, _ := exec.CommandContext(t.Context(), binary, "undelete", "pv/"+d.data.pv.Name, "--kubeconfig="+d.kubeconfig).CombinedOutput()
 				wantOutput(t, string(out), want)
 			}
-			for _, binary := range binaries {
-				undelete(binary, "data is safe")
-			}
+			// A receipt of the earlier release doesn't say whether there was proof.
+			undelete(binaries[0], saysSafe)
+			undelete(binaries[1], map[string]string{"upgrade": saysCheck, "downgrade": saysSafe}[name])
 
 			d = newDoubtedRescue(t)
 			d.removeDelay()

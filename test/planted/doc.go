@@ -9,6 +9,7 @@
 //
 //   - faults.go has those of crash safety, rebinding and undelete, and core.go those of the other features.
 //   - wiring.go has those of the wiring, and plugin.go those of the kubectl plugin.
+//   - proof.go has those that make undelete call data safe without proof, or mishandle the shield.
 //   - labelfilter.go and secretcache.go have those of one flag each.
 //   - inside.go has those that erase a PV inside a volume, or keep a volume for the wrong PV.
 //   - keeping_operations.go has those that erase an unfinished volume, or reveal or lose its password.

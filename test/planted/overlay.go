@@ -43,7 +43,7 @@ func (b build) plant() ([]fault, error) {
 		return nil, fmt.Errorf("the build does not list its guards, and says %q", out)
 	}
 	faults := slices.Clone(otherFaults)
-	for _, f := range slices.Concat(coreFaults, pluginFaults) {
+	for _, f := range slices.Concat(coreFaults, pluginFaults, proofFaults) {
 		faults = append(faults, fault{name: f.name, suites: []suite{f.catcher}})
 	}
 	for name := range strings.FieldsSeq(string(out)) {
@@ -65,7 +65,7 @@ func faultySources() (overlay, error) {
 			}
 		}
 	}
-	for _, f := range slices.Concat(coreFaults, pluginFaults) {
+	for _, f := range slices.Concat(coreFaults, pluginFaults, proofFaults) {
 		if err := sources.edit(f); err != nil {
 			return nil, fmt.Errorf("%s: %w", f.name, err)
 		}

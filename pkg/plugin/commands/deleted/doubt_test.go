@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	isSafe    = "exit 0 [^|]* | the [a-z ]*data is safe.*"
-	isDoubted = "exit 1 [^|]* | reserved, but the data may be gone: .*"
+	isSafe     = "exit 0 [^|]* | the [a-z ]*data is safe.*"
+	isUnproven = "exit 0 [^|]* | the volume is protected now.*"
+	isDoubted  = "exit 1 [^|]* | reserved, but the data may be gone: .*"
 )
 
 // retainedBy gives the PV Retain, with the entry of managedFields that such a write of that age leaves.
@@ -70,22 +71,22 @@ func TestRetainThatCameLate(t *testing.T) {
 		"our own write beside a rival":     {all(ourLeader, original, ownWrite, attached), isDoubted},
 		"the same with a Terminating PV":   {all(ourLeader, original, ownWrite, attached, pvDeleted), isDoubted},
 		"a doubt about this release":       {all(ourLeader, ownWrite, doubtedReleaseFrom("gone")), isDoubted},
-		"a doubt about an earlier release": {all(ourLeader, ownWrite, doubtedReleaseFrom("earlier")), isSafe},
+		"a doubt about an earlier release": {all(ourLeader, ownWrite, doubtedReleaseFrom("earlier")), isUnproven},
 		"before the release":               {all(original, retainedBy(kubectl, 2*release)), isSafe},
-		"in the second of the release":     {all(original, retainedBy(kubectl, release)), isSafe},
-		"before a rollback":                {all(originalLeads(time.Second), late), isSafe},
-		"before a rollback without Leases": {all(originalPod(time.Second), late), isSafe},
-		"the original was stopped before":  {all(original, stopped(2*release), late), isSafe},
-		"csi-provisioner has kept it":      {all(ourLeader, late), isSafe},
-		"no sidecar is seen":               {late, isSafe},
-		"a server-side apply":              {all(original, retainedBy(kubectl, time.Minute, applied)), isSafe},
-		"the manager has other fields":     {all(original, retainedBy(kubectl, time.Minute, withLabel)), isSafe},
-		"managedFields were stripped":      {all(original, retained), isSafe},
-		"no time of release":               {all(original, late, noReleaseTime), isSafe},
-		"a static PV":                      {all(original, late, onVolume(wellknown.AnnProvisionedBy, "")), isSafe},
+		"in the second of the release":     {all(original, retainedBy(kubectl, release)), isUnproven},
+		"before a rollback":                {all(originalLeads(time.Second), late), isUnproven},
+		"before a rollback without Leases": {all(originalPod(time.Second), late), isUnproven},
+		"the original was stopped before":  {all(original, stopped(2*release), late), isUnproven},
+		"csi-provisioner has kept it":      {all(ourLeader, late), isUnproven},
+		"no sidecar is seen":               {late, isUnproven},
+		"a server-side apply":              {all(original, retainedBy(kubectl, time.Minute, applied)), isUnproven},
+		"the manager has other fields":     {all(original, retainedBy(kubectl, time.Minute, withLabel)), isUnproven},
+		"managedFields were stripped":      {all(original, retained), isUnproven},
+		"no time of release":               {all(original, late, noReleaseTime), isUnproven},
+		"a static PV":                      {all(original, late, onVolume(wellknown.AnnProvisionedBy, "")), isUnproven},
 		"the detach is awaited":            {all(original, late, awaited), isSafe},
-		"our own write without a rival":    {all(original, ownWrite), isSafe},
-		"our own write before the rival":   {all(ourLeader, originalLeads(time.Second), ownWrite), isSafe},
+		"our own write without a rival":    {all(original, ownWrite), isUnproven},
+		"our own write before the rival":   {all(ourLeader, originalLeads(time.Second), ownWrite), isUnproven},
 		"even a rival awaits the detach":   {all(ourLeader, original, ownWrite, awaited), isSafe},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -116,8 +117,8 @@ func TestReceiptDecidesAfterRetain(t *testing.T) {
 		keepsDoubts bool
 	}{
 		"a restored doubt":             {all(ourLeader, restored(doubtful)), isDoubted, true},
-		"a restored deadline":          {all(originalLeads(time.Hour), restored(dated)), isSafe, false},
-		"an awaited attachment":        {all(ourLeader, restored(doubtful), attached), isSafe, false},
+		"a restored deadline":          {all(originalLeads(time.Hour), restored(dated)), isUnproven, false},
+		"an awaited attachment":        {all(ourLeader, restored(doubtful), attached), isUnproven, false},
 		"an attachment beside a rival": {all(ourLeader, originalLeads(time.Hour), restored(doubtful), attached), isDoubted, true},
 		"an attachment and a stamp":    {all(ourLeader, restored(doubtful), attached, sent(time.Hour)), isDoubted, true},
 	} {
@@ -138,7 +139,7 @@ func TestRestoredDeadlineIsKept(t *testing.T) {
 	s := serve(t, all(ourLeader, reservedFor("data"), onVolume(wellknown.AnnUndeleted, `{"from":"data","safeUntil":"2029-01-01T00:00:00Z"}`)))
 	s.checkRun("undelete data -n team", isDoubted)
 	s.setRetain("v")
-	s.checkRun("undelete data -n team", isSafe)
+	s.checkRun("undelete data -n team", isUnproven)
 }
 
 func TestLateWriteLeavesALastingDoubt(t *testing.T) {
@@ -162,7 +163,7 @@ func TestDoubtOutlastsTheBinding(t *testing.T) {
 	for _, command := range []string{"data", "data --restart", "pv/v"} {
 		serve(t, bound).checkRun("undelete -n team "+command, isDoubted)
 	}
-	serve(t, all(bound, pvDeleted)).checkRun("undelete pv/v", isDoubted)
+	serve(t, all(bound, pvDeleted)).checkRun("undelete pv/v", isUnproven)
 }
 
 // The name has two volumes, so the first run only protects them.
@@ -200,8 +201,8 @@ func TestDryRunOfARestartHasTheDoubtOfARealRun(t *testing.T) {
 	}{
 		"no delay":          {noDelay, isDoubted},
 		"reserved manually": {all(noDelay, reservedFor("data")), isDoubted},
-		"in its delay":      {all(), isSafe},
-		"still attached":    {all(noDelay, attached), isSafe},
+		"in its delay":      {all(), isUnproven},
+		"still attached":    {all(noDelay, attached), isUnproven},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -232,13 +233,13 @@ func TestAPIErrorDoesNotBlockARestartForGood(t *testing.T) {
 		// keepsAttachment lets the second run see the attachment.
 		keepsAttachment bool
 	}{
-		"the class, briefly":               {all(), failingBetween(listOfClasses, 2, 4), isSafe, false},
+		"the class, briefly":               {all(), failingBetween(listOfClasses, 2, 4), isUnproven, false},
 		"the class, for a whole run":       {all(), failingBetween(listOfClasses, 2, wholeRun), isDoubted, false},
 		"the Leases, for a whole run":      {all(), failingBetween("list leases", 1, wholeRun), isDoubted, false},
 		"the Leases of a manual one":       {reservedInTime, failingBetween("list leases", 1, wholeRun), isDoubted, false},
-		"the attachments, briefly":         {onlyAttached, failingBetween("list volumeattachments", 1, 3), isSafe, false},
+		"the attachments, briefly":         {onlyAttached, failingBetween("list volumeattachments", 1, 3), isUnproven, false},
 		"the attachments, for a whole run": {onlyAttached, failingBetween("list volumeattachments", 1, wholeRun), isDoubted, true},
-		"one attachment, briefly":          {onlyAttached, failingBetween(confirmation, 1, 3), isSafe, false},
+		"one attachment, briefly":          {onlyAttached, failingBetween(confirmation, 1, 3), isUnproven, false},
 		"one attachment, for a whole run":  {onlyAttached, failingBetween(confirmation, 1, wholeRun), isDoubted, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -253,7 +254,7 @@ func TestAPIErrorDoesNotBlockARestartForGood(t *testing.T) {
 
 			s.interferences = nil
 			if tc.keepsAttachment {
-				s.checkRun("undelete data -n team", isSafe)
+				s.checkRun("undelete data -n team", isUnproven)
 			}
 			detach()
 			s.checkRun("undelete data -n team --restart", "exit 0 bound.*")
@@ -282,7 +283,7 @@ func TestUnconfirmedReceipt(t *testing.T) {
 	s.checkRun("undelete data -n team", isDoubted)
 	s.checkRun("undelete pv/v --as-claim=look", isDoubted)
 	s.interferences = nil
-	s.checkRun("undelete pv/v --as-claim=look", isSafe)
+	s.checkRun("undelete pv/v --as-claim=look", isUnproven)
 
 	s = serve(t, all(ourLeader, onClass(wellknown.AnnDeleteDelay, "1m")), failing("list leases", 1, errUnavailable))
 	s.checkRun("undelete data -n team", isDoubted)

@@ -167,7 +167,7 @@ func (s *served) seenOfSidecar(commandLine string) string {
 func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 	t.Parallel()
 	const (
-		safe         = "exit 0 reserved | the data is safe, .*"
+		protected    = "exit 0 reserved | the volume is protected now, .*"
 		mayBeGone    = "exit 1 reserved | reserved, but the data may be gone: "
 		unenforced   = mayBeGone + "nothing shows that the sidecar enforces its delete delay .*"
 		ignored      = mayBeGone + "external-provisioner deletes a released volume immediately .*"
@@ -228,12 +228,12 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		seen, want string
 	}{
 		"nothing is seen":       {world: all(), want: unenforced},
-		"our leader":            {world: ourLeader, seen: "active delay=0s ours", want: safe},
-		"only our Lease":        {world: ourLease, seen: "active ours", want: safe},
+		"our leader":            {world: ourLeader, seen: "active delay=0s ours", want: protected},
+		"only our Lease":        {world: ourLease, seen: "active ours", want: protected},
 		"our Lease has expired": {world: all(ourLeader, expired), seen: "delay=0s", want: unenforced},
 		"a pod without a Lease": {world: sidecarPod("storage/leader", elected), seen: "delay=0s", want: unenforced},
 		"another driver's":      {world: ofOtherDriver(ourLeader), want: unenforced},
-		"our record":            {world: recordOf(driverName), seen: "active ours", want: safe},
+		"our record":            {world: recordOf(driverName), seen: "active ours", want: protected},
 		"another one's record":  {world: ofOtherDriver(recordOf(otherDriver)), want: unenforced},
 		"the original leads": {
 			world: all(sidecarPod("storage/leader", elected), leaderLease("storage/leader")),
@@ -244,7 +244,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 			seen:  "active original rival", want: ignored,
 		},
 
-		"a probe without an election": {world: all(sidecarPod("storage/one"), probed), seen: "active delay=0s ours", want: safe},
+		"a probe without an election": {world: all(sidecarPod("storage/one"), probed), seen: "active delay=0s ours", want: protected},
 		"a probe that fails":          {world: all(sidecarPod("storage/one"), probed, unready), seen: "delay=0s", want: unenforced},
 		"neither a probe nor a Lease": {world: sidecarPod("storage/one"), seen: "delay=0s", want: unenforced},
 		"the image of the original":   {world: all(sidecarPod("storage/one"), originalImage), seen: "delay=0s original", want: ignored},
@@ -262,7 +262,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		},
 		"our Lease beats the image": {
 			world: all(sidecarPod("storage/leader", elected), originalImage, ourLease),
-			seen:  "active delay=0s ours", want: safe,
+			seen:  "active delay=0s ours", want: protected,
 		},
 		"our Lease from the future hides no other": {
 			world: all(leaderLease("kube-system/old"), ourLease, onLast(func(l *coordinationv1.Lease) { l.Spec.RenewTime.Time = noon.Add(time.Hour) })),
@@ -274,15 +274,15 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		"the sidecar may serve either driver": {world: nameless, want: unenforced},
 		"only this driver has a CSIDriver": {
 			world: all(nameless, registered),
-			seen:  "active delay=0s ours", want: safe,
+			seen:  "active delay=0s ours", want: protected,
 		},
 		"only this driver is on a node": {
 			world: all(nameless, with(fixture.CSINode("node", driverName, nil))),
-			seen:  "active delay=0s ours", want: safe,
+			seen:  "active delay=0s ours", want: protected,
 		},
 		"the other driver has a leader": {
 			world: all(nameless, ofOtherDriver(leaderLease("kube-system/old"))),
-			seen:  "active delay=0s ours", want: safe,
+			seen:  "active delay=0s ours", want: protected,
 		},
 		"a hidden workload may serve this driver": {
 			world: all(nameless, registered), forbidden: []string{"list deployments"}, want: unenforced,
@@ -290,7 +290,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		"either of two sidecars may serve it": {world: all(nameless, unnamed("storage/two"), registered), want: unenforced},
 		"both serve the only driver": {
 			world: all(unnamed("storage/one"), unnamed("storage/two")),
-			seen:  "active delay=0s ours", want: safe,
+			seen:  "active delay=0s ours", want: protected,
 		},
 		"a second driver may be hidden": {world: unnamed("storage/one"), forbidden: []string{"list csidrivers"}, want: unenforced},
 		"the pod names both drivers":    {world: all(nameless, naming(driverName, otherDriver)), want: unenforced},
@@ -321,7 +321,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 
 		"a tenant's Lease beside our leader": {
 			world: all(ourLeader, leaderLease("a-tenant/leader"+ourSuffix)),
-			seen:  "active ours", want: safe,
+			seen:  "active ours", want: protected,
 		},
 		"a tenant's record beside the original": {
 			world: all(sidecarPod("storage/one"), originalImage, recordOf(driverName), onLast(func(l *coordinationv1.Lease) { l.Namespace = "tenant" })),
@@ -329,7 +329,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		},
 		"a denied account has a kubeconfig": {
 			world: all(sidecarPod("guest/leader", elected, "--kubeconfig=/etc/guest"), leaderLease("guest/leader"+ourSuffix)),
-			seen:  "active ours", want: safe,
+			seen:  "active ours", want: protected,
 		},
 		"a tenant's probe":  {world: all(sidecarPod("tenant/one", aDay), probed), seen: "active", want: unenforced},
 		"a tenant's leader": {world: tenantLeader, seen: "active rival", want: unenforced},
@@ -371,16 +371,16 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 
 		"the reviews are forbidden": {
 			world: leaderWith(aDay), forbidden: []string{"create subjectaccessreviews"},
-			seen: "active delay=24h0m0s ours", want: safe,
+			seen: "active delay=24h0m0s ours", want: protected,
 		},
 		"the Leases are hidden": {world: ourLeader, forbidden: []string{"list leases"}, seen: "delay=0s", want: unenforced},
 		"the pods are hidden":   {world: leaderWith(aDay), forbidden: []string{"list pods"}, seen: "active ours", want: flagIsUnseen},
 		"only its namespace is visible": {
 			world: leaderWith(aDay), flags: "--leader-election-namespace=storage", forbidden: []string{"list pods", "list leases"},
-			seen: "active delay=24h0m0s ours", want: safe,
+			seen: "active delay=24h0m0s ours", want: protected,
 		},
 
-		"it has the flag":              {world: leaderWith(aDay), seen: "active delay=24h0m0s ours", want: safe},
+		"it has the flag":              {world: leaderWith(aDay), seen: "active delay=24h0m0s ours", want: protected},
 		"it lacks the flag":            {world: leaderWith(), seen: "active delay=0s ours", want: undelayed},
 		"its delay has ended":          {world: leaderWith("--delete-delay=1h"), seen: "active delay=1h0m0s ours", want: mayBeGone + "its delete delay ended .*"},
 		"it has another flag":          {world: leaderWith("--volume-name-prefix=own"), seen: "active delay=0s ours prefix=own", want: undelayed},
@@ -404,7 +404,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 			world: recordedWithFlag, forbidden: []string{"list pods"},
 			seen: "active ours", want: flagIsUnseen,
 		},
-		"both the pod and the template have the flag": {world: recordedWithFlag, seen: "active delay=24h0m0s ours", want: safe},
+		"both the pod and the template have the flag": {world: recordedWithFlag, seen: "active delay=24h0m0s ours", want: protected},
 		"a rollout is under way": {
 			world: all(recordedWithFlag, onLast(func(set *appsv1.StatefulSet) { set.Spec.Template.Spec.Containers[0].Image += "-next" })),
 			seen:  "active ours", want: flagIsUnseen,
@@ -428,7 +428,7 @@ func TestPromiseRestsOnWhatIsSeenOfTheSidecar(t *testing.T) {
 		},
 		"the command's flags stand in for unseen ones": {
 			world: all(noDelay, ourLease), flags: aDay + " --volume-name-prefix=typed",
-			seen: "active delay=24h0m0s ours prefix=typed", want: safe,
+			seen: "active delay=24h0m0s ours prefix=typed", want: protected,
 		},
 		"the command's flag proves no sidecar": {world: noDelay, flags: aDay, seen: "delay=24h0m0s", want: unenforced},
 	} {

@@ -107,7 +107,7 @@ func TestUndeleteAfterOtherAttempts(t *testing.T) {
 		{"the wrong volume was rescued", all(boundTo("data"), rescued, second), "data", "exit 1 refused", "name it as pv/VOLUME"},
 		{"--all leaves a recreated PVC alone", all(recreatedByWeb, goneClaim("wal")), "--all", "exit 0 reserved reserved", "is missing data, don't redeploy yet"},
 		{"by hand, for all PVCs", all(dataAndWAL(recreatedClaim("wal")), pod("shell", "data"), bare), "data wal", "exit 1 retained+Retain reserved",
-			"--reserve-now. Then delete the PVC wal. Then stop pods db, shell"},
+			"--reserve-now Then delete the PVC wal. Then stop pods db, shell"},
 		{"and no restart after --reserve-now", all(dataAndWAL(recreatedClaim("wal")), pod("shell", "data"), bare), "data wal --reserve-now",
 			"exit 0 reserved+Retain reserved", "To finish manually, delete the PVC wal. Then stop pods db, shell"},
 		{"a pinned pod", all(heldByWeb, pinned), "data --reserve-now", "exit 0 reserved+Retain", "scale the application to zero"},
@@ -281,7 +281,7 @@ func TestWayOutOfAStuckDeletion(t *testing.T) {
 	s.want("data", "exit 1 refused", "remove that annotation from the PersistentVolume, and run undelete again")
 
 	edit(s, s.pv("v"), func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnDeletionBegun) })()
-	s.want("data", "exit 0 reserved", "the data is safe")
+	s.want("data", "exit 0 reserved", checkFilesAdvice)
 }
 
 // The sidecar would go on calling the driver, so the volume could be erased right after the user's check.

@@ -68,7 +68,7 @@ func TestPVsThatAreNewerThanThePVCs(t *testing.T) {
 		},
 		"a volume was released": {
 			all(ourLeader, boundTo("data")), []interference{claimRemoved},
-			"v is Released, erased in 24h, rebinds no", "exit 0 reserved | the data is safe, .*",
+			"v is Released, erased in 24h, rebinds no", "exit 0 reserved | the volume is protected now, .*",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestPVsThatAreNewerThanThePVCs(t *testing.T) {
 func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 	t.Parallel()
 	const (
-		safe      = "exit 0 reserved.* | the data is safe, .*"
+		protected = "exit 0 reserved.* | the volume is protected now, .*"
 		mayBeGone = "exit 1 reserved.* | reserved, but the data may be gone: "
 		detached  = mayBeGone + "it may have been detached before it got the reclaim policy Retain .*"
 	)
@@ -104,15 +104,15 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 		want         string
 	}{
 		"the delay is shortened": {all(), delayBecomes("1m"), mayBeGone + "its delete delay ended .*"},
-		"the delay is extended":  {all(), delayBecomes("48h"), safe},
+		"the delay is extended":  {all(), delayBecomes("48h"), protected},
 		"the class cannot be read again": {
 			all(), failing(listOfClasses, 2, errUnavailable), mayBeGone + "its delete delay cannot be confirmed: .*",
 		},
-		"Retain needs no class": {retained, failing(listOfClasses, 2, errUnavailable), safe},
+		"Retain needs no class": {retained, failing(listOfClasses, 2, errUnavailable), protected},
 		"the write is too late": {
 			phase(corev1.VolumeReleased, 24*time.Hour-10*time.Second), slowWrite, mayBeGone + "its delete delay ended .*",
 		},
-		"the write is just in time": {phase(corev1.VolumeReleased, 24*time.Hour-30*time.Second), slowWrite, safe},
+		"the write is just in time": {phase(corev1.VolumeReleased, 24*time.Hour-30*time.Second), slowWrite, protected},
 		"the deletion begins": {
 			all(),
 			beforeWrite(func(s *simulation) {
@@ -125,7 +125,7 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 			beforeWrite(func(s *simulation) {
 				edit(s, s.pv("v"), func(pv *corev1.PersistentVolume) { pv.Labels = map[string]string{"tier": "gold"} })()
 			}),
-			safe,
+			protected,
 		},
 		"the PV keeps changing": {all(), failing(patchOfV, 1, conflict), "exit 1 failed | failed: .*it has changed.*"},
 		"the PV is removed": {
@@ -134,7 +134,7 @@ func TestChangeBetweenTheReadAndTheWrite(t *testing.T) {
 		},
 		"the write fails": {all(), failing(patchOfV, 1, errUnavailable), "exit 1 failed | failed: .*may still be deleted.*"},
 
-		"the volume stays attached": {onlyAttached, beforeWrite(func(*simulation) {}), safe},
+		"the volume stays attached": {onlyAttached, beforeWrite(func(*simulation) {}), protected},
 		"the volume is detached":    {onlyAttached, beforeWrite(detach), detached},
 		"the volume is attached anew": {
 			onlyAttached,
@@ -202,7 +202,7 @@ func TestPVCThatCannotBeCreatedIsNoSuccess(t *testing.T) {
 
 func TestWhatIsReadDecidesTheWrites(t *testing.T) {
 	t.Parallel()
-	const reservedOnce = "exit 0 reserved | the data is safe, [^|]* | after " + patchOfV
+	const reservedOnce = "exit 0 reserved | the volume is protected now, [^|]* | after " + patchOfV
 	namesakeInShop := all(second, with(&corev1.Namespace{Name: "shop"}), func(w *world) {
 		w.pv.Spec.ClaimRef.Namespace = "shop"
 	})
@@ -212,7 +212,7 @@ func TestWhatIsReadDecidesTheWrites(t *testing.T) {
 		world         change
 		command, want string
 	}{
-		"it is reserved already": {all(retained, reservedFor("data")), "data -n team", "exit 0 reserved | the data is safe, [^|]*"},
+		"it is reserved already": {all(retained, reservedFor("data")), "data -n team", "exit 0 reserved | the volume is protected now, [^|]*"},
 		"its class is gone":      {classIsGone, "data -n team", reservedOnce},
 		"another namespace has the name too": {
 			namesakeInShop, "team/data shop/data", "exit 0 reserved reserved | .* | after " + patchOfV + ", patch persistentvolumes w",
@@ -233,13 +233,13 @@ func TestWhatIsReadDecidesTheWrites(t *testing.T) {
 		"the PV is of another namespace": {all(), "pv/v -n shop", `error: PersistentVolume v belongs to namespace "team"[^|]*`},
 		"the PV has lost its claimRef":   {claimRefRemoved, "pv/v -n team", "error: PersistentVolume v has no claimRef[^|]*"},
 		"one name is wrong": {
-			all(), "pv/typo pv/v", `exit 0 reserved | the data is safe, [^|]* | error: .*"typo" not found[^|]* | after ` + patchOfV,
+			all(), "pv/typo pv/v", `exit 0 reserved | the volume is protected now, [^|]* | error: .*"typo" not found[^|]* | after ` + patchOfV,
 		},
 		"one name of a restart is wrong": {
 			recreatedByWeb, "pv/typo pv/old-data --restart",
 			"exit 1 refused reserved | .* the restart was refused for pv/typo | after patch persistentvolumes old-data",
 		},
-		"a restart finds its namespace": {recreatedByWeb, "pv/old-data --restart", "exit 0 bound.* | the data is safe, .*"},
+		"a restart finds its namespace": {recreatedByWeb, "pv/old-data --restart", "exit 0 bound.* | the volume is protected now, .*"},
 		"a restart in two namespaces":   {namesakeInShop, "pv/v pv/w --restart", "error: " + errOneNamespace.Error()},
 		"a restart for another cluster": {all(), "pv/typo --restart --if-uid=00000000", "error: " + errOtherUID.Error()},
 	} {
@@ -296,7 +296,7 @@ func TestOnlyTheOldNamespaceIsTrusted(t *testing.T) {
 		namespace change
 		want      string
 	}{
-		"old":         {shop(metav1.ObjectMeta{CreationTimestamp: old}), "the data is safe"},
+		"old":         {shop(metav1.ObjectMeta{CreationTimestamp: old}), "the volume is protected now"},
 		"new":         {shop(metav1.ObjectMeta{CreationTimestamp: metav1.NewTime(noon)}), "refused: namespace shop is newer"},
 		"gone":        {all(), "refused: namespace shop is gone"},
 		"Terminating": {shop(metav1.ObjectMeta{CreationTimestamp: old, DeletionTimestamp: &old}), "refused: namespace shop is gone"},
@@ -307,7 +307,7 @@ func TestOnlyTheOldNamespaceIsTrusted(t *testing.T) {
 			want := "exit .* | " + tc.want + ".*"
 			serve(t, world).checkRun("undelete pv/w", want)
 
-			want = "exit .* | " + tc.want + ".* | the data is safe.*"
+			want = "exit .* | " + tc.want + ".* | the volume is protected now.*"
 			serve(t, world).checkRun("undelete pv/w pv/v", want)
 			serve(t, world, failing("list namespaces", 1, forbidden("namespaces"))).checkRun("undelete pv/w pv/v", want)
 		})

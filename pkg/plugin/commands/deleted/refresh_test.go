@@ -98,7 +98,7 @@ func TestChangeWhileTheBinderIsAwaited(t *testing.T) {
 				add(s, fixture.Claim("data").Namespace("team").Class("c").UID("new").Obj())
 				s.bind(s.claim("data"))
 			},
-			"exit 0 reserved | the old data is safe, but not in use yet .*",
+			"exit 0 reserved | the volume is protected now, but not in use yet .*",
 		},
 		"the PV disappears": {
 			func(s *simulation) { remove(s, s.pv("v")) },

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	sentDoubt = "the driver may have been asked to delete the volume at"
-	dataSafe  = "the data is safe"
+	sentDoubt     = "the driver may have been asked to delete the volume at"
+	dataProtected = "the volume is protected now"
 )
 
 // sent gives the PV the stamp of a DeleteVolume call of that age.
@@ -35,9 +35,9 @@ func TestUndeleteAfterDeleteVolumeWasSent(t *testing.T) {
 		"no time of release":        {all(retained, sent(2*release), noReleaseTime), "data", "exit 1 reserved", sentDoubt},
 		"reserved manually":         {all(retained, sent(time.Minute), reservedFor("data")), "data", "exit 1 reserved", sentDoubt},
 		"under another name":        {all(retained, sent(time.Minute)), "data --as-claim=look", "exit 1 bound", sentDoubt},
-		"before the last release":   {all(retained, sent(release+time.Second)), "data", "exit 0 reserved", dataSafe},
-		"an old stamp, and a delay": {sent(2 * release), "data", "exit 0 reserved", dataSafe},
-		"it is no time":             {all(retained, onVolume(wellknown.AnnDeletionSent, "x")), "data", "exit 0 reserved", dataSafe},
+		"before the last release":   {all(retained, sent(release+time.Second)), "data", "exit 0 reserved", dataProtected},
+		"an old stamp, and a delay": {sent(2 * release), "data", "exit 0 reserved", dataProtected},
+		"it is no time":             {all(retained, onVolume(wellknown.AnnDeletionSent, "x")), "data", "exit 0 reserved", dataProtected},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

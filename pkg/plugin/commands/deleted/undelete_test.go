@@ -126,6 +126,7 @@ func TestUndelete(t *testing.T) {
 		want string
 	}{
 		{"gone", all(), "data", "exit 0 reserved v=Delete,data/"},
+		{"gone, with the sidecar's proof", provenAtRelease, "data", "exit 0 reserved v=Delete,data/"},
 		{"too late to be sure", noDelay, "data", "exit 1 reserved v=Delete,data/"},
 		{"nothing is left", boundTo("data"), "data other", "exit 1 refused refused v=Delete,data/new"},
 		{"the name of a volume", all(), "v", "exit 1 refused v=Delete,data/gone"},
