@@ -179,9 +179,9 @@ func TestReleaseThatNobodySawHasNoProof(t *testing.T) {
 // The deletion of another volume may have erased the files of all but the last of these.
 func TestSharedStorageHasNoProof(t *testing.T) {
 	t.Parallel()
-	mount := func(d *delayedData, pv *fixture.PVBuilder) {
+	create := func(d *delayedData, pv *fixture.PVBuilder) {
 		pvs := d.Client.CoreV1().PersistentVolumes()
-		created := cluster.Create(d.t, pvs.Create, pv.Class("static").Policy(corev1.PersistentVolumeReclaimRetain).Obj())
+		created := cluster.Create(d.t, pvs.Create, pv.Obj())
 		d.cleanUp(func(ctx context.Context) error { return pvs.Delete(ctx, created.Name, metav1.DeleteOptions{}) })
 	}
 	inShare := func(path string) *fixture.ClassBuilder {
@@ -194,7 +194,9 @@ func TestSharedStorageHasNoProof(t *testing.T) {
 		want   string
 	}{
 		"another PV has its handle": {class: fixture.Class("c"), want: saysCheck, add: func(d *delayedData) {
-			mount(d, fixture.PV(d.Namespace).Driver(d.Driver.Name()).Handle(d.data.pv.Spec.CSI.VolumeHandle))
+			gone := fixture.Claim("twin").Namespace(d.Namespace).UID("gone").Obj()
+			create(d, fixture.PV(d.Namespace).Class(d.class).ProvisionedBy(d.Driver.Name()).Handle(d.data.pv.Spec.CSI.VolumeHandle).BoundTo(gone))
+			d.awaitPV(d.Namespace, "waits too", isReleased)
 		}},
 		"its handle is named after its PVC": {
 			habits: memdriver.Habits{DirectoryParameter: "subDir", HandleIsDirectory: true}, class: subDirClass(directoryOfClaim), want: saysCheck,
@@ -204,7 +206,7 @@ func TestSharedStorageHasNoProof(t *testing.T) {
 			d.createAndFill("outer", d.Class(d.t, fixture.Class("outer").Parameters(inShare("k8s").Obj().Parameters)))
 		}},
 		"an unrelated PV mounts the share": {habits: nested, class: inShare("${pv.metadata.name}"), want: saysSafe, add: func(d *delayedData) {
-			mount(d, fixture.PV(d.Namespace).NFS("filer", "/export"))
+			create(d, fixture.PV(d.Namespace).Class("static").NFS("filer", "/export").Policy(corev1.PersistentVolumeReclaimRetain))
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -213,7 +215,7 @@ func TestSharedStorageHasNoProof(t *testing.T) {
 			if tc.add != nil {
 				tc.add(d)
 			}
-			d.releaseShielded(d.data)
+			d.wait()
 			d.wantRescue(tc.want)
 		})
 	}
