@@ -7,6 +7,7 @@ import (
 	"path"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -16,12 +17,24 @@ import (
 	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
+// asBeforeTheUpgrade stops the sidecar, and leaves the waiting volumes as the earlier release would have.
+// Its plugin takes a shielded volume for that of another provisioner.
+func (s *environment) asBeforeTheUpgrade(waiting ...userData) {
+	s.t.Helper()
+	s.killIdle()
+	for _, data := range waiting {
+		s.stripShield(data.pv.Name)
+	}
+}
+
 func TestUpgradeKeepsReservationsAndReceipts(t *testing.T) {
 	t.Parallel()
 	earlier := earlierRelease(t, lastRelease)
 	s, class, data := withDeletedClaim(t)
 	admin, logs := s.Cluster.Kubeconfig(), s.createAndFill("logs", class)
 	s.release(logs.pv)
+	s.awaitPromise(logs.pv.Name, 24*time.Hour)
+	s.asBeforeTheUpgrade(data, logs)
 	for _, args := range [][]string{{"undelete", "data"}, {"undelete", "logs", "--as-claim=look"}} {
 		if out, err := exec.CommandContext(t.Context(), earlier, append(args, "-n", s.Namespace, "--kubeconfig="+admin)...).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -50,9 +63,13 @@ func TestReleasesReadEachOthersDoubts(t *testing.T) {
 				out, _ := exec.CommandContext(t.Context(), binary, "undelete", "pv/"+d.data.pv.Name, "--kubeconfig="+d.kubeconfig).CombinedOutput()
 				wantOutput(t, string(out), want)
 			}
-			// A receipt of the earlier release doesn't say whether there was proof.
+			repeated := saysSafe
+			if binaries[0] == earlier {
+				d.stripShield(d.data.pv.Name)
+				repeated = saysCheck // Its receipt doesn't say whether there was proof.
+			}
 			undelete(binaries[0], saysSafe)
-			undelete(binaries[1], map[string]string{"upgrade": saysCheck, "downgrade": saysSafe}[name])
+			undelete(binaries[1], repeated)
 
 			d = newDoubtedRescue(t)
 			d.removeDelay()
@@ -97,6 +114,7 @@ func TestUpgradeFinishesTheRestartOfAnEarlierRelease(t *testing.T) {
 	earlier := earlierRelease(t, lastRelease)
 	s, class, data := withDeletedClaim(t)
 	admin, interim := s.Cluster.Kubeconfig(), s.createAndFill("data", class)
+	s.asBeforeTheUpgrade(data)
 	cannotCreate := interceptAPI(t, admin, func(w http.ResponseWriter, r *http.Request) bool {
 		createsClaim := r.Method == http.MethodPost && !r.URL.Query().Has("dryRun")
 		if createsClaim {
