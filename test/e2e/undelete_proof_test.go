@@ -334,6 +334,7 @@ func TestRepairOfAVolumeThatWasOnceDoubted(t *testing.T) {
 // The manual says to save the manifests of the pod and the PVC, and to follow the printed steps.
 func TestUndeleteForAPodWithoutAController(t *testing.T) {
 	t.Parallel()
+	cluster.Long(t, "the resync of kube-controller-manager")
 	s := withFiles(t, memdriver.Habits{})
 	s.startLeader(controllerPod)
 	_, stopPod := s.deleteUnderPod("data", s.Class(t, fixture.Class("c")))

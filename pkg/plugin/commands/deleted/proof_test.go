@@ -51,6 +51,7 @@ const (
 func TestSafeNeedsProof(t *testing.T) {
 	t.Parallel()
 	const release, day, kubectl = time.Hour, 24 * time.Hour, "kubectl-patch"
+	const isInDoubt = "exit 1 [^|]* | .* data may be gone: .*" // A restart words that as a refusal.
 	ours, theirs := ourLeader, originalLeads(day)
 	early, late := retainedBy(kubectl, release+time.Second), retainedBy(kubectl, time.Minute)
 	applied := func(e *metav1.ManagedFieldsEntry) { e.Operation = metav1.ManagedFieldsOperationApply }
@@ -69,8 +70,8 @@ func TestSafeNeedsProof(t *testing.T) {
 		"the same without a sidecar":       {provenAtRelease, isSafe},
 		"the same after the delay":         {all(ours, provenAtRelease, phase(corev1.VolumeReleased, 2*day)), isSafe},
 		"the shield alone":                 {all(theirs, shieldedLate), isUnproven},
-		"the shield, and a stamp":          {all(ours, provenAtRelease, sent(time.Minute)), isDoubted},
-		"the shield, and a stored doubt":   {all(ours, provenAtRelease, withReceiptText(`{"from":"data","releasedFrom":"gone"}`)), isDoubted},
+		"the shield, and a stamp":          {all(ours, provenAtRelease, sent(time.Minute)), isInDoubt},
+		"the shield, and a stored doubt":   {all(ours, provenAtRelease, withReceiptText(`{"from":"data","releasedFrom":"gone"}`)), isInDoubt},
 		"the proof alone":                  {all(ours, provenAtRelease, shieldLifted(release)), isUnproven},
 		"the proof of another PV":          {all(ours, shieldedLate, onVolume(wellknown.AnnIntact, "other/gone")), isUnproven},
 		"the proof of another PVC":         {all(ours, shieldedLate, onVolume(wellknown.AnnIntact, "uid-of-v/other")), isUnproven},
@@ -78,7 +79,7 @@ func TestSafeNeedsProof(t *testing.T) {
 		"the same without the proof":       {all(theirs, shieldedLate, late), isUnproven},
 		"Retain, and then no shield":       {all(theirs, provenAtRelease, late, shieldLifted(time.Minute)), isSafe},
 		"no shield, and then Retain":       {all(ours, provenAtRelease, late, shieldLifted(time.Minute+time.Second)), isUnproven},
-		"the same, and the original leads": {all(theirs, provenAtRelease, late, shieldLifted(time.Minute+time.Second)), isDoubted},
+		"the same, and the original leads": {all(theirs, provenAtRelease, late, shieldLifted(time.Minute+time.Second)), isInDoubt},
 		"a shield, and reserved manually":  {all(theirs, provenAtRelease, byHand), isUnproven},
 
 		"Retain before the release":       {all(theirs, early), isSafe},
