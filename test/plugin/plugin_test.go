@@ -48,7 +48,7 @@ func invocations(t *testing.T) map[string]invocation {
 		},
 		"undelete": {
 			args:   []string{"data"},
-			prints: "the data is safe, and reserved",
+			prints: "the volume is protected now, and reserved",
 		},
 		"version": {
 			prints: "kubectl-csi_provisioner",
