@@ -223,7 +223,7 @@ func TestShieldLastsWhileTheVolumeCouldBeDeleted(t *testing.T) {
 		"Retain, and Delete again": {func(w *world) {
 			w.change("pv", setPolicy(retain))
 			w.change("pv", setPolicy(reclaim))
-		}, proven},
+		}, onlyShield},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

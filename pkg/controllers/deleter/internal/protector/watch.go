@@ -24,8 +24,8 @@ func (p *Protector) OnPV(oldPV, newPV *corev1.PersistentVolume) {
 		if hasNewDelay || oldPV.Status.Phase != corev1.VolumeReleased {
 			p.confirmDelay(newPV)
 		}
-		if shield.Has(oldPV) && !shield.Has(newPV) && shield.IsNeeded(newPV) {
-			// Somebody may have handed the volume to an external-provisioner that runs too.
+		if shield.Has(oldPV) && !shield.Has(newPV) {
+			// From now on, an external-provisioner that runs too could get to the volume before the next shield.
 			p.states.update(newPV.UID, newPV.Name, func(s *state) { s.intactFor = "" })
 		}
 	}
