@@ -113,6 +113,7 @@ func StaleShieldWarning(pvs ...*corev1.PersistentVolume) string {
 		commands[i] = hint.Command(remedy.RemoveStaleShield(pv))
 	}
 	return fmt.Sprintf("%s the shield of an earlier delete delay, so external-provisioner would never delete %s. "+
+		"If such a PersistentVolume or its PVC is being deleted, and you need the data, first use the command undelete. "+
 		"A running csi-provisioner removes the shield by itself. Otherwise, run the following, which erases nothing: %s",
 		subject, object, strings.Join(commands, " "))
 }

@@ -62,3 +62,14 @@ func TestBareShieldIsRemovedWithItsAnnotation(t *testing.T) {
 		t.Errorf("got %v and success %t, want no annotation", after.Annotations, succeeded)
 	}
 }
+
+func TestOnlyTheErasingCommandRemovesTheProof(t *testing.T) {
+	t.Parallel()
+	pv := shielded(corev1.VolumeReleased, "old").Policy(corev1.PersistentVolumeReclaimRetain).Obj()
+	pv = shield.AddWithProof(pv).AppliedTo(pv)
+	erased, _ := pasteOn(t, EraseShielded(pv), pv)
+	kept, _ := pasteOn(t, RemoveStaleShield(pv), pv)
+	if shield.Has(erased) || shield.HasProof(erased) || shield.Has(kept) || !shield.HasProof(kept) {
+		t.Errorf("the erasing command leaves %v, and the other %v", erased.Annotations, kept.Annotations)
+	}
+}

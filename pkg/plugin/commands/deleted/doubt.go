@@ -63,7 +63,7 @@ func (v *volume) lateRetainDoubt() string {
 	// A rollback sets Retain on released volumes, but does so before external-provisioner starts.
 	since := v.driver.originalServesSince(releasedAt.Time)
 	switch {
-	case !write.Time.After(since), isShieldUnbroken(v.pv):
+	case !write.Time.After(since), isShieldUnbroken(v.pv), v.wasUnshieldedByHand():
 		return ""
 	case write.Manager == retainManager && v.mayBeErasedByRival():
 		return rivalDoubt

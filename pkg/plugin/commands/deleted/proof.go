@@ -79,6 +79,17 @@ func isShieldUnbroken(pv *corev1.PersistentVolume) bool {
 	})
 }
 
+// wasUnshieldedByHand reports whether the PV may have lost its shield to the command that status prints,
+// which works only on a PV that already has Retain. The command that erases a volume removes the proof.
+func (v *volume) wasUnshieldedByHand() bool {
+	// A reservation removes the UID that the proof has to match.
+	hasProof := shield.HasProof(v.pv) || (v.receipt().From != "" && v.pv.Annotations[wellknown.AnnIntact] != "")
+	key, _ := shield.Stored(v.pv)
+	return hasProof && !slices.ContainsFunc(v.pv.ManagedFields, func(entry metav1.ManagedFieldsEntry) bool {
+		return entry.Manager == shield.FieldManager && owns(entry, key)
+	})
+}
+
 // isRetainDated reports whether the PV has Retain, and managedFields show that it came in time. The time
 // of an entry is that of its manager's last change, so the policy is at least as old. But that doesn't hold
 // for a server-side apply that has only joined the owners of the policy, so all owners must be in time.

@@ -24,6 +24,7 @@ func provenAtRelease(w *world) {
 func shieldLifted(age time.Duration) change {
 	return all(onVolume(wellknown.AnnProvisionedBy, driverName), func(w *world) {
 		entry := metav1.ManagedFieldsEntry{Manager: shield.FieldManager, Time: &metav1.Time{Time: noon.Add(-age)}}
+		entry.FieldsV1 = metav1.NewFieldsV1(`{"f:metadata":{"f:annotations":{"f:` + wellknown.AnnProvisionedBy + `":{}}}}`)
 		w.pv.ManagedFields = append(w.pv.ManagedFields, entry)
 	})
 }
@@ -80,6 +81,7 @@ func TestSafeNeedsProof(t *testing.T) {
 		"Retain, and then no shield":       {all(theirs, provenAtRelease, late, shieldLifted(time.Minute)), isSafe},
 		"no shield, and then Retain":       {all(ours, provenAtRelease, late, shieldLifted(time.Minute+time.Second)), isUnproven},
 		"the same, and the original leads": {all(theirs, provenAtRelease, late, shieldLifted(time.Minute+time.Second)), isInDoubt},
+		"Retain, and a pasted command":     {all(theirs, provenAtRelease, late, onVolume(wellknown.AnnProvisionedBy, driverName)), isUnproven},
 		"a shield, and reserved manually":  {all(theirs, provenAtRelease, byHand), isUnproven},
 
 		"Retain before the release":       {all(theirs, early), isSafe},
@@ -151,6 +153,18 @@ func TestReceiptKeepsTheProof(t *testing.T) {
 	s := serve(t, all(ourLeader, provenAtRelease))
 	s.checkRun("undelete data -n team", isSafe)
 	golden.Compare(t, "testdata/receipt-intact.golden.json", s.receiptOn("v")+"\n")
+}
+
+// A PVC may be bound hours after the reservation, which must not look like a reservation after the delay.
+func TestReceiptOfAShieldedVolumeLastsAsLongAsItsDelay(t *testing.T) {
+	t.Parallel()
+	s := serve(t, all(ourLeader, shieldedLate))
+	s.checkRun("undelete data -n team", isUnproven)
+	var written receipt
+	s.check(json.Unmarshal([]byte(s.receiptOn("v")), &written))
+	if want := noon.Add(23 * time.Hour); !written.SafeUntil.Equal(want) {
+		t.Errorf("the receipt lasts until %s, want %s", written.SafeUntil, want)
+	}
 }
 
 func TestProofLastsThroughARestart(t *testing.T) {

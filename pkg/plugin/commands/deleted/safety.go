@@ -38,12 +38,15 @@ func (v *volume) safetyAt(now time.Time) safety {
 		return safety{doubt: doubt}
 	}
 	// A terminating volume is safe because no deletion begins before the PV is Released, and
-	// undelete's write applies only to the version that was read. Likewise, none begins before the
-	// shield is removed, whichever program runs and even after the delete delay.
-	if deleteguard.Retains(v.pv) || v.state == terminating || shield.Has(v.pv) {
+	// undelete's write applies only to the version that was read.
+	if deleteguard.Retains(v.pv) || v.state == terminating {
 		return noCountdown(now)
 	}
 	countdown := v.safetyOfDelay(now)
+	// Likewise, none begins before the shield is removed, whichever program runs. A delay may last longer.
+	if shielded := noCountdown(now); shield.Has(v.pv) && (v.state != released || countdown.until.Before(shielded.until)) {
+		return shielded
+	}
 	if v.state == released {
 		return countdown
 	}

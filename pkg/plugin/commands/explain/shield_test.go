@@ -2,6 +2,7 @@ package explain
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -150,6 +151,30 @@ func TestOnlyAVolumeThatCSIProvisionerWouldDeleteCanBeErased(t *testing.T) {
 	}
 }
 
+func TestNoErasingCommandWhileTheOperationsAreUnknown(t *testing.T) {
+	t.Parallel()
+	s := sceneAfter(rolledBack, releasedWith("1h"), withShield)
+	s.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+		asksForRecords := strings.Contains(r.URL.Query().Get("labelSelector"), wellknown.LabelOperationsOf)
+		if asksForRecords {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return asksForRecords
+	}
+	explained := s.run(t, NewCommand, thePV)
+	explained.expect(t, "No command erases the volume, because an unfinished operation")
+	wantNoRemovalOfAShield(t, explained)
+}
+
+func TestNoAdviceToRetainAVolumeThatItsDriverWouldCollect(t *testing.T) {
+	t.Parallel()
+	expl := &VolumeExplanation{PV: fixture.PV("pv").Driver("io.openebs.csi-mayastor").Terminating().Obj()}
+	expl.noteWhyNothingErases("it is attached")
+	if notes := fmt.Sprint(expl.Explanation); !strings.Contains(notes, "Copy the files") || strings.Contains(notes, "kubectl patch") {
+		t.Errorf("the notes are %s", notes)
+	}
+}
+
 func wantNoRemovalOfAShield(t *testing.T, r reply) {
 	t.Helper()
 	if strings.Contains(r.json, "~1provisioned-by") {
@@ -170,7 +195,7 @@ func TestStaleShield(t *testing.T) {
 		"after a rollback":  {steps: steps{withShield, rolledBack}, explains: whileBound + ".*its volume is left behind", shows: whileBound},
 		"Retain":            {steps: steps{releasedWith("24h"), withShield, withRetain}, args: thePV, explains: retained, shows: retained},
 		"Retain, later":     {steps: steps{releasedWith("24h"), withShield, withRetain, rolledBack}, args: thePV, explains: retained, shows: retained},
-		"a Terminating PVC": {steps: steps{withShield, rolledBack, func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, explains: "left behind", shows: "left behind", neverSays: "erased immediately", stuck: true},
+		"a Terminating PVC": {steps: steps{withShield, rolledBack, func(s *scene) { s.claim.DeletionTimestamp = new(hoursAgo(1)) }}, explains: "left behind", shows: "first use the command undelete", neverSays: "erased immediately", stuck: true},
 	})
 }
 

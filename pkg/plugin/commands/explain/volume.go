@@ -67,7 +67,7 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	wait, guardFacts, verdict := waits.OfVolume(facts)
 	expl.wait = wait
 	if facts.IsHeldByShield() {
-		x.explainHeldByShield(ctx, expl, guardFacts, verdict)
+		x.explainHeldByShield(ctx, expl, guardFacts, verdict, recordsErr)
 		return expl, nil
 	}
 

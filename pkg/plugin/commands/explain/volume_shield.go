@@ -9,6 +9,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/rebind"
+	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
@@ -20,12 +21,15 @@ import (
 //
 // The plain kubectl commands that bring the data back are left out, because they would leave the shield behind.
 func (x *Explainer) explainHeldByShield(
-	ctx context.Context, expl *VolumeExplanation, facts deleteguard.PVFacts, verdict deleteguard.Verdict,
+	ctx context.Context, expl *VolumeExplanation, facts deleteguard.PVFacts, verdict deleteguard.Verdict, recordsErr error,
 ) {
 	// Only the checks apply. The request and the notes describe what csi-provisioner would do next.
 	ours := &VolumeExplanation{PV: expl.PV, Checks: expl.Checks, clock: x.clock}
 	x.explainVerdict(ours, verdict)
 	expl.Checks = ours.Checks
+	if recordsErr != nil {
+		expl.downgradeToUnknown(deleteguard.RecordCleared, recordsErr.Error())
+	}
 	expl.addClusterCheck("ShieldAbsent", "no shield hides it from external-provisioner", CheckFailed, expl.wait.Cause)
 
 	expl.setStatusFromWait(expl.wait)
@@ -44,15 +48,26 @@ func (x *Explainer) explainHeldByShield(
 		expl.noteRequestsFromOtherNamespaces(expl.PV, facts.Asking, "it stays only until its shield goes or csi-provisioner deletes it")
 	}
 
-	if ours.Answer == AnswerDelete {
+	switch {
+	case ours.Answer != AnswerDelete:
+		expl.noteWhyNothingErases(ours.firstCause(CheckFailed))
+	case recordsErr != nil:
+		expl.addNotef("No command erases the volume, because an unfinished operation may still need it: %v.", recordsErr)
+	default:
 		expl.eraseCommand = remedy.EraseShielded(expl.PV)
+	}
+}
+
+// noteWhyNothingErases says why csi-provisioner would keep the volume, and how to remove only its PersistentVolume.
+func (e *VolumeExplanation) noteWhyNothingErases(cause string) {
+	e.addNotef("No command erases the volume, because csi-provisioner would not delete it either: %s.", cause)
+	if retention.MayBeCollected(e.PV, nil) {
+		e.addNotef("%s.", retention.CollectorWarning)
 		return
 	}
-	expl.addNotef("No command erases the volume, because csi-provisioner would not delete it either: %s.",
-		ours.firstCause(CheckFailed))
-	expl.addNotef("To remove only the PersistentVolume, and leave the volume in the storage system, first run %s. "+
+	e.addNotef("To remove only the PersistentVolume, and leave the volume in the storage system, first run %s. "+
 		"Then run this command again, remove the shield as it says, and delete the PersistentVolume.",
-		hint.Command(remedy.Retain(expl.PV.Name)))
+		hint.Command(remedy.Retain(e.PV.Name)))
 }
 
 // noteEraseCommand adds the command that erases the volume, if there is one. It is only for a user who has
