@@ -29,7 +29,7 @@ const eventTTL = time.Hour
 
 // protection says what a PV has during its delete delay.
 type protection struct {
-	finalizer, delay, directory, shield bool
+	finalizer, delay, shield bool
 }
 
 // eventDelayed says when the delay ends, and what the PV lacks. refusal is why, or nil.

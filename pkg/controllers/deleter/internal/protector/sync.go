@@ -85,37 +85,17 @@ func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolu
 // refused, an event announces when the delay ends.
 func (p *Protector) protectDelayed(
 	ctx context.Context, pv *corev1.PersistentVolume, deleteDelay provisioning.DeletionDelay, missing annotations,
-) (next loop.Result) {
+) loop.Result {
+	if p.lacksShield(pv) && p.states.get(pv.UID).releaseSeen.IsZero() {
+		return loop.Done() // OnRelease has yet to say whether there is a proof. The PV is queued after it.
+	}
 	if deleteDelay.Err == nil {
 		// The PV gets the delay that applies, even if it comes from --delete-delay. For an invalid
 		// delay, missing.delay already has the right value.
 		missing.delay = delay.InHours(deleteDelay.Value)
 	}
-	has := protection{
-		finalizer: slices.Contains(pv.Finalizers, wellknown.FinalizerPV),
-		delay:     missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay),
-		directory: missing.directory == "",
-		shield:    shield.Has(pv),
-	}
 
-	var err error
-	if p.lacksShield(pv) {
-		if p.states.get(pv.UID).releaseSeen.IsZero() {
-			return loop.Done() // OnRelease has yet to say whether there is a proof. The PV is queued after it.
-		}
-		if next, err = p.addShield(ctx, pv, missing); err == nil {
-			has = protection{finalizer: true, delay: true, directory: true, shield: true}
-		}
-	}
-	// An admission policy may refuse only the shield, which is then tried again after the backoff.
-	if lacksRest := !has.finalizer || !has.delay || !has.directory; lacksRest && (err == nil || isRefusal(err)) {
-		if nextOfRest, errRest := p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing, nil); errRest != nil {
-			next, err = nextOfRest, errRest
-		} else {
-			has.finalizer, has.delay = true, true
-		}
-	}
-
+	has, next, err := p.writeProtection(ctx, pv, missing)
 	// After any other error, the event waits for a later sync. The deleter warns about an invalid delay.
 	if (err == nil || isRefusal(err)) && deleteDelay.Err == nil {
 		event := eventDelayed(pv.Name, deleteDelay, has, err)
@@ -123,6 +103,33 @@ func (p *Protector) protectDelayed(
 		p.announceDelay(ctx, pv, deleteDelay, event)
 	}
 	return next
+}
+
+// writeProtection writes what a delayed PV lacks, and returns what it has afterward.
+func (p *Protector) writeProtection(
+	ctx context.Context, pv *corev1.PersistentVolume, missing annotations,
+) (has protection, next loop.Result, err error) {
+	if p.lacksShield(pv) {
+		if next, err = p.addShield(ctx, pv, missing); err == nil {
+			return protection{finalizer: true, delay: true, shield: true}, next, nil
+		}
+	}
+	has = protection{
+		finalizer: slices.Contains(pv.Finalizers, wellknown.FinalizerPV),
+		delay:     missing.delay == "" || isSameDelay(pv.Annotations[wellknown.AnnDeleteDelay], missing.delay),
+		shield:    shield.Has(pv),
+	}
+	hasTheRest := has.finalizer && has.delay && missing.directory == ""
+	if hasTheRest || (err != nil && !isRefusal(err)) {
+		return has, next, err
+	}
+
+	// An admission policy may refuse only the shield, which is then tried again after the backoff.
+	if nextOfRest, errRest := p.changeFinalizer(ctx, pv, volume.AddFinalizer, missing, nil); errRest != nil {
+		return has, nextOfRest, errRest
+	}
+	has.finalizer, has.delay = true, true
+	return has, next, err
 }
 
 // removeStaleOptOut removes an opt-out that was copied from an earlier PVC, once the PV has been
