@@ -27,7 +27,12 @@ var shieldSidecarFaults = []coreFault{
 	{"DeletedUnderShield", window("SecondShieldGoes"), deleter + "/delete.go", "shield.Has(livePV)", unmet},
 
 	// The proof for a volume whose deletion may have begun.
-	{"ProofAfterDeletion", window("SecondShieldLacksProof"), shielding, `s.intactFor = ""`, skipped},
+	{"ProofAfterDeletion", only(deleter, "TestNewDelayAfterAFailedDeletion"), shielding, `s.intactFor = ""`, skipped},
+	{
+		"ProofAfterAGap", only(deleter, "TestShieldLastsWhileTheVolumeCouldBeDeleted"), deleter + "/internal/protector/watch.go",
+		"shield.Has(oldPV)", unmet,
+	},
+	{"ShieldOvertakesDeletion", only(deleter, "TestDeletionWaitsForAShieldOnItsWay"), deleter + "/sync.go", "!c.protector.BeginDeletion(pv)", unmet},
 	{"ProofDespiteOldMark", window("OldMarkWithholdsProof"), proofRules, `newPV.Annotations[wellknown.AnnDeletionBegun] != ""`, unmet},
 	{"ProofWithoutBinding", proofOfRelease("never_bound"), proofRules, "oldPV.Status.Phase == corev1.VolumeBound", "($ANCHOR || $ON)"},
 	{

@@ -242,6 +242,14 @@ func TestNewDelayAfterAFailedDeletion(t *testing.T) {
 	for name, prepare := range map[string]func(*world){
 		"with patch":       func(*world) {},
 		"only with update": func(w *world) { w.deny("patch") },
+		"the first shield is refused": func(w *world) {
+			w.onPatch(wellknown.ShieldPrefix, func() error {
+				if len(w.called()) == 0 {
+					return errPolicy
+				}
+				return nil
+			})
+		},
 		"the mark is refused": func(w *world) {
 			w.onPatch(wellknown.AnnDeletionBegun, func() error { return errPolicy })
 		},
