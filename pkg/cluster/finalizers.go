@@ -123,7 +123,7 @@ func (f *PVFinalizers) Write(ctx context.Context, client kubernetes.Interface, p
 func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p FinalizerPatch) (verb string, err error) {
 	verb = verbGet
 	var outdated bool
-	_, err = update(ctx, managedPVs{client.CoreV1().PersistentVolumes(), p.fieldManager()}, p.PV, p.UID,
+	written, err := update(ctx, managedPVs{client.CoreV1().PersistentVolumes(), p.fieldManager()}, p.PV, p.UID,
 		func(live *corev1.PersistentVolume) (changed bool) {
 			verb = verbUpdate // The GET has succeeded.
 			if outdated = p.ResourceVersion != "" && live.ResourceVersion != p.ResourceVersion; outdated {
@@ -137,6 +137,8 @@ func updatePVFinalizer(ctx context.Context, client kubernetes.Interface, p Final
 		return verb, nil // The finalizer has gone with the PersistentVolume.
 	case err == nil && outdated:
 		return verb, apierrors.NewConflict(PVResource(), p.PV, errors.New("it has been changed"))
+	case err == nil:
+		return verb, p.checkShield(written)
 	}
 	return verb, err
 }
@@ -221,6 +223,17 @@ func (p FinalizerPatch) fieldManager() string {
 	return ""
 }
 
+// ErrUndone means that the API server has accepted a write, but without its change of the shield.
+var ErrUndone = errors.New("a mutating admission webhook or policy has undone the change of provisioned-by")
+
+// checkShield returns ErrUndone unless the API server's response shows the change of the shield, if any.
+func (p FinalizerPatch) checkShield(written *corev1.PersistentVolume) error {
+	if p.Shield != nil && shield.Has(written) != shield.Has(p.Shield.AppliedTo(written)) {
+		return ErrUndone
+	}
+	return nil
+}
+
 // apply changes pv, which must not be from a cache, and reports whether there was anything to change.
 func (p FinalizerPatch) apply(pv *corev1.PersistentVolume) (changed bool) {
 	switch {
@@ -247,7 +260,10 @@ func PatchPVFinalizer(ctx context.Context, client kubernetes.Interface, p Finali
 	// If the caller has set a resource version, a conflict is the caller's to handle.
 	retriable := func(err error) bool { return apierrors.IsConflict(err) && p.ResourceVersion == "" && ctx.Err() == nil }
 	err = retry.OnError(conflictBackoff, retriable, func() error {
-		_, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{FieldManager: p.fieldManager()})
+		written, err := volumes.Patch(ctx, p.PV, types.StrategicMergePatchType, body, metav1.PatchOptions{FieldManager: p.fieldManager()})
+		if err == nil {
+			return p.checkShield(written)
+		}
 		// If the UID differs, the API server responds with Invalid, or in old versions with Conflict.
 		// Conflict can also mean that concurrent writes have exhausted the server's retries. So after
 		// Invalid, or a Conflict that p.ResourceVersion doesn't explain, a read checks the UID.

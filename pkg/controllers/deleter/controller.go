@@ -57,6 +57,8 @@ type Controller struct {
 	startedAt time.Time
 	// caughtUpAtStart reports that the PV cache had caught up with the API server when Run began.
 	caughtUpAtStart bool
+	// lastTwin is the PV that hasTwin has found last. Only the handler of PV events uses it.
+	lastTwin string
 
 	// claimReads lets workers share a GET of a PVC, keyed by its namespace and name.
 	claimReads sharedread.Group[*corev1.PersistentVolumeClaim]

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/lists"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
@@ -36,10 +37,22 @@ func (c *Controller) isIntact(oldPV, newPV *corev1.PersistentVolume) bool {
 
 	// The deletion of another volume, even of one that comes later, could erase the files of these.
 	v := c.reader.VolumeOf(newPV)
-	isOther := func(other provisioning.BackingVolume) bool { return other.Name != v.Name }
 	hasChosenPath := directory.IsHandWritten(newPV) && v.Directory.Path != ""
-	return !needsStamp(v) && !hasChosenPath &&
-		!slices.ContainsFunc(c.reader.Sharing(v), isOther) && !slices.ContainsFunc(c.reader.Enclosing(v), mayBeErased)
+	return !needsStamp(v) && !hasChosenPath && !c.hasTwin(v) && !slices.ContainsFunc(c.reader.Enclosing(v), mayBeErased)
+}
+
+// hasTwin reports whether another PV has the handle or the directory of v. Thousands of twins may be released
+// together, so the one that was found last is tried first.
+func (c *Controller) hasTwin(v provisioning.BackingVolume) bool {
+	isTwin := func(other provisioning.BackingVolume) bool { return other.Name != v.Name && v.SharesData(other) }
+	if last := c.cache.PV(c.lastTwin); last != nil && isTwin(c.reader.VolumeOf(last)) {
+		return true
+	}
+	twins := lists.Filter(c.reader.Sharing(v), isTwin)
+	if len(twins) > 0 {
+		c.lastTwin = twins[0].Name
+	}
+	return len(twins) > 0
 }
 
 // mayBeErased is false for a PV that an administrator has written only to mount a directory.
@@ -57,17 +70,11 @@ func (c *Controller) removeShield(ctx context.Context, judged *corev1.Persistent
 	err := c.pvFinalizers.Write(ctx, c.client, cluster.FinalizerPatch{
 		PV: judged.Name, UID: judged.UID, ResourceVersion: judged.ResourceVersion, Shield: shield.Remove(judged),
 	})
-	var live *corev1.PersistentVolume
-	if err == nil {
-		live, err = c.reader.LivePV(ctx, judged)
-	}
 	switch {
 	case errors.Is(err, cluster.ErrGone), ctx.Err() != nil:
 		return errChanged
-	case apierrors.IsConflict(err), err == nil && (live == nil || !shield.Has(live)):
+	case err == nil, apierrors.IsConflict(err):
 		return errOtherVersion
-	case err == nil:
-		err = errors.New("an admission webhook or a controller has put it back")
 	}
 	key, _ := shield.Stored(judged)
 	return fmt.Errorf("remove the prefix of the delete delay from the annotation %s: %w", key, err)

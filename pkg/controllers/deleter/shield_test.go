@@ -18,6 +18,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
+	"github.com/csi-sidecars/external-provisioner/pkg/cluster/lookup"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -305,11 +306,55 @@ func TestRefusedShieldLeavesTheDelayInForce(t *testing.T) {
 	})
 }
 
+func TestEventSaysThatAWebhookHasRemovedTheShield(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.client.PrependReactor("patch", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return true, w.pv("pv"), nil
+		})
+		w.startAndRelease()
+		w.pass(time.Minute)
+		w.wantEvents(1, "Delete delay")
+		w.wantEvents(1, "external-provisioner would erase the volume", "has undone the change")
+	})
+}
+
+// The handler that decides on the proof holds up the events of all other PVs.
+func TestReleaseOfManyTwinsDoesNotSearchForEach(t *testing.T) {
+	inWorld(t, func(w *world) {
+		const twins = 200
+		var searches atomic.Int32
+		w.configure = func(s *kit.Setup) { delayOfADay(s); s.Cache = searchCounter{s.Cache, &searches} }
+		for i := range twins {
+			w.add(released(fmt.Sprint("pv-", i)).Handle("bucket").Phase(corev1.VolumeBound).Obj())
+		}
+		w.start()
+		for i := range twins {
+			pv := w.pv(fmt.Sprint("pv-", i))
+			releaseNow(pv)
+			w.update(pv)
+			w.wantCover(pv.Name, onlyShield)
+		}
+		if got := searches.Load(); got > twins/10 {
+			w.Errorf("%d releases took %d searches for their handle", twins, got)
+		}
+	})
+}
+
+type searchCounter struct {
+	lookup.Cache
+	searches *atomic.Int32
+}
+
+func (c searchCounter) PVsByHandle(handle string) []*corev1.PersistentVolume {
+	c.searches.Add(1)
+	return c.Cache.PVsByHandle(handle)
+}
+
 func TestNoDeletionWhileTheShieldStays(t *testing.T) {
 	t.Parallel()
 	for cause, prepare := range map[string]func(*world){
 		"an RBAC permission is missing": func(w *world) { w.deny("patch", "update") },
-		"has put it back": func(w *world) {
+		"has undone the change": func(w *world) {
 			w.client.PrependReactor("patch", "persistentvolumes", func(clienttesting.Action) (bool, runtime.Object, error) {
 				return true, w.pv("pv"), nil
 			})

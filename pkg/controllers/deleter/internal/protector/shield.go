@@ -52,5 +52,7 @@ func (p *Protector) BeginDeletion(pv *corev1.PersistentVolume) bool {
 	return !p.states.update(pv.UID, pv.Name, func(s *state) { s.intactFor = "" }).isShielding
 }
 
-// isRefusal reports whether RBAC or an admission policy has rejected a write.
-func isRefusal(err error) bool { return apierr.Refused(err) || errors.Is(err, cluster.ErrNotGranted) }
+// isRefusal reports whether RBAC or an admission policy has rejected or undone a write.
+func isRefusal(err error) bool {
+	return apierr.Refused(err) || errors.Is(err, cluster.ErrNotGranted) || errors.Is(err, cluster.ErrUndone)
+}

@@ -86,7 +86,8 @@ func (p *Protector) classToFollow(ctx context.Context, pv *corev1.PersistentVolu
 func (p *Protector) protectDelayed(
 	ctx context.Context, pv *corev1.PersistentVolume, deleteDelay provisioning.DeletionDelay, missing annotations,
 ) loop.Result {
-	if p.lacksShield(pv) && p.states.get(pv.UID).releaseSeen.IsZero() {
+	addsShield := p.lacksShield(pv)
+	if addsShield && p.states.get(pv.UID).releaseSeen.IsZero() {
 		return loop.Done() // OnRelease has yet to say whether there is a proof. The PV is queued after it.
 	}
 	if deleteDelay.Err == nil {
@@ -95,7 +96,7 @@ func (p *Protector) protectDelayed(
 		missing.delay = delay.InHours(deleteDelay.Value)
 	}
 
-	has, next, err := p.writeProtection(ctx, pv, missing)
+	has, next, err := p.writeProtection(ctx, pv, missing, addsShield)
 	// After any other error, the event waits for a later sync. The deleter warns about an invalid delay.
 	if (err == nil || isRefusal(err)) && deleteDelay.Err == nil {
 		event := eventDelayed(pv.Name, deleteDelay, has, err)
@@ -107,9 +108,9 @@ func (p *Protector) protectDelayed(
 
 // writeProtection writes what a delayed PV lacks, and returns what it has afterward.
 func (p *Protector) writeProtection(
-	ctx context.Context, pv *corev1.PersistentVolume, missing annotations,
+	ctx context.Context, pv *corev1.PersistentVolume, missing annotations, addsShield bool,
 ) (has protection, next loop.Result, err error) {
-	if p.lacksShield(pv) {
+	if addsShield {
 		if next, err = p.addShield(ctx, pv, missing); err == nil {
 			return protection{finalizer: true, delay: true, shield: true}, next, nil
 		}
