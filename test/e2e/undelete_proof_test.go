@@ -52,13 +52,9 @@ func withDelayedData(t *testing.T, habits memdriver.Habits, class *fixture.Class
 	return d
 }
 
-func delayedFor(class *fixture.ClassBuilder, delay string) *fixture.ClassBuilder {
-	return class.Annotation(wellknown.AnnDeleteDelay, delay)
-}
-
 func withDataDelayedForADay(t *testing.T) *delayedData {
 	t.Helper()
-	return withDelayedData(t, memdriver.Habits{}, delayedFor(fixture.Class("c"), "24h"))
+	return withDelayedData(t, memdriver.Habits{}, classOfADay())
 }
 
 // wait deletes the PVC, and returns when the sidecar has announced the delay.
@@ -152,6 +148,17 @@ func TestProofOutlastsWhatHappensDuringTheDelay(t *testing.T) {
 	}
 }
 
+// The sidecar only removes an annotation then, and managedFields don't date that.
+func TestRetainOnAStaticPVEndsItsProof(t *testing.T) {
+	t.Parallel()
+	d := withDataDelayedForADay(t)
+	d.changePV(d.data.pv.Name, func(pv *corev1.PersistentVolume) { delete(pv.Annotations, wellknown.AnnProvisionedBy) })
+	d.wait()
+	d.retain()
+	d.awaitNoShield(d.data.pv.Name)
+	d.wantRescue(saysCheck)
+}
+
 func TestReleaseThatNobodySawHasNoProof(t *testing.T) {
 	t.Parallel()
 	for name, release := range map[string]func(*delayedData){
@@ -211,7 +218,7 @@ func TestSharedStorageHasNoProof(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			d := withDelayedData(t, tc.habits, delayedFor(tc.class, "24h"))
+			d := withDelayedData(t, tc.habits, tc.class.Annotation(wellknown.AnnDeleteDelay, "24h"))
 			if tc.add != nil {
 				tc.add(d)
 			}

@@ -23,7 +23,7 @@ var proofFaults = []coreFault{
 	// It doubts or refuses a volume that the shield has kept.
 	{"ShieldProtectsNothing", needsProof, undelete + "/safety.go", "shield.Has(v.pv)", "($ANCHOR && !$ON)"},
 	{"ShieldLeavesNoReceipt", needsProof, undelete + "/receipt.go", "!p.receiptCovers(s.now)", unmet},
-	{"TerminatingShieldIgnored", shieldedGone, undelete + "/risk.go", "v.driver.serving.IsOriginal()", unmet},
+	{"TerminatingShieldIgnored", shieldedGone, undelete + "/risk.go", "v.driver.serving.Overlooks(v.pv)", unmet},
 
 	// It removes the shield too early, or not at all.
 	{"NeededShieldRemoved", shieldGoes, unshielding, "shield.IsNeeded(pv)", unmet},

@@ -64,6 +64,12 @@ func TestShieldIsStoredAsRecorded(t *testing.T) {
 	}
 }
 
+// The plugin recognizes the sidecar's writes by this name, also those of an earlier release.
+func TestFieldManagerIsStoredAsRecorded(t *testing.T) {
+	t.Parallel()
+	golden.Compare(t, "testdata/v1-manager.json", `{"manager":"`+FieldManager+`"}`+"\n")
+}
+
 func TestRemoveRestoresTheAnnotations(t *testing.T) {
 	t.Parallel()
 	for name, b := range map[string]*fixture.PVBuilder{

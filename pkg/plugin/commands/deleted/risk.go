@@ -11,7 +11,6 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/retention"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/undo"
-	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 )
 
 // This file says whether a volume's data is about to be erased, and whether a write can still save it.
@@ -71,7 +70,7 @@ func (v *volume) hasAttacherFinalizer() bool {
 // isHiddenByShield reports whether the volume has lost its claim, and its shield keeps the sidecar
 // from deleting it even if its PV is deleted.
 func (v *volume) isHiddenByShield() bool {
-	return v.lacksClaim() && shield.Has(v.pv) && v.driver.serving.IsOriginal() && !v.deletionBegun()
+	return v.lacksClaim() && v.driver.serving.Overlooks(v.pv) && !v.deletionBegun()
 }
 
 // mayAwaitDetach reports whether awaitsDetach is unknown, because the VolumeAttachments can't be
