@@ -1,6 +1,7 @@
 package deleted
 
 import (
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -137,9 +138,15 @@ func (a adviser) finishManually(plans []plan) string {
 		volumes = appendNew(volumes, "pv/"+p.pv.Name)
 	}
 	reserve := "run: " + hint.Command(a.commands().ReserveNow(argumentsOf(plans)))
-	return "To finish manually, " + a.manualSteps(plans, reserve) +
-		" If a new PVC is Lost, because its manifest was saved from the cluster, run: " +
-		hint.Command(a.commands().Protect(volumes))
+	steps := "To finish manually, " + a.manualSteps(plans, reserve) +
+		" If a new PVC is Lost, because its manifest was saved from the cluster, "
+
+	needsOtherCommand := func(p plan) bool { return p.request.PV == "" || p.state == terminating }
+	isLastCommand := !a.request.reserveNow && !a.request.restart && !slices.ContainsFunc(plans, needsOtherCommand)
+	if isLastCommand { // It was pasted too early. Printing it again would lead in a circle.
+		return steps + "repeat this command then."
+	}
+	return steps + "run: " + hint.Command(a.commands().Protect(volumes))
 }
 
 // manualSteps says how to replace the claims of the plans without --restart. reserve is the first step
