@@ -6,14 +6,29 @@ here=$(dirname "$0")
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
-# normalize prints the objects on standard input as kubectl reads them, each as a YAML document in JSON syntax.
-# kustomize has a parser of its own, which reads some files differently, and can drop objects without an error.
-normalize() {
+# reread prints the objects in a file as kubectl reads them, in an output format.
+reread() {
 	# An empty patch changes nothing, whereas "annotate" can drop all annotations of an object if one has no value.
-	kubectl patch --local -f - --type=merge -p '{}' -o jsonpath='{"---\n"}{@}{"\n"}' >"$dir/read.yaml" || return
-	# kustomize would give such an annotation the text "null". The pattern skips the keys and values that precede it.
+	kubectl patch --local -f "$1" --type=merge -p '{}' -o "$2"
+}
+
+# divide writes the workloads on standard input to chart.yaml, and all other objects to others.json. Only the workloads
+# go through kustomize, which needs unique names, reads some files differently, and can drop objects without an error.
+divide() {
+	reread - jsonpath='{@}{"\n"}' >"$dir/read.json" || return
+	# kustomize would give an annotation without a value the text "null". The pattern skips the keys and values before it.
 	sed -E -e :next -e 's/("kind":"[^"]*","metadata":\{"annotations":\{("([^"\\]|\\.)*"[:,])*)null/\1""/' -e 't next' \
-		"$dir/read.yaml"
+		"$dir/read.json" >"$dir/objects.json" || return
+	(cd "$dir" && awk -v end='{"apiVersion":"swap/v1","kind":"EndOfSwapDocument"}' '
+		/^[{]"apiVersion":"apps\// { print "---\n" $0 >"chart.yaml"; next }
+		{ print $0 "\n" end >"others.json" }' objects.json)
+}
+
+# others prints the objects that aren't workloads. kubectl doesn't separate YAML documents, so divide has marked their ends.
+others() {
+	[ -f "$dir/others.json" ] || return 0
+	reread "$dir/others.json" yaml >"$dir/others.yaml" &&
+		sed -e '/^apiVersion: swap\/v1$/d' -e 's/^kind: EndOfSwapDocument$/---/' "$dir/others.yaml"
 }
 
 # facts prints a line for each fact of the objects in a file. It needs no cluster.
@@ -38,25 +53,30 @@ render() {
 }
 
 swap() {
-	normalize >"$dir/chart.yaml" || return
+	divide || return
 	if [ ! -f "${1:-}" ]; then
 		echo "no settings file '${1:-}': name the file with the ConfigMap csi-provisioner-swap in --post-renderer-args" >&2
 		return 1
 	fi
+	if [ ! -f "$dir/chart.yaml" ]; then
+		echo "the manifests have no Deployment, StatefulSet or DaemonSet: pass those of the driver's controller" >&2
+		return 1
+	fi
+	facts "$1" >"$dir/settings" && awk -f "$here/settings.awk" "$dir/settings" >&2 || return
+
 	# Only the component knows which containers are sidecars. So a first run finds their service accounts.
 	cp -R "$here/../swap" "$dir/swap" &&
 		render "$1" default &&
-		facts "$1" >"$dir/settings" &&
 		facts "$dir/chart.yaml" >"$dir/before" &&
 		facts "$dir/swapped.yaml" >"$dir/after" &&
 		awk -f "$here/refuse.awk" "$dir/settings" swapped=0 "$dir/before" swapped=1 "$dir/after" >&2 &&
 		accounts=$(awk -f "$here/accounts.awk" "$dir/settings" "$dir/after") || return
 	# shellcheck disable=SC2086 # one argument for each account
-	render "$1" $accounts
+	render "$1" $accounts && others && cat "$dir/swapped.yaml"
 }
 
-if swap "$@" 2>"$dir/errors"; then
-	cat "$dir/swapped.yaml"
+if swap "$@" >"$dir/result.yaml" 2>"$dir/errors"; then
+	cat "$dir/result.yaml"
 elif [ "${HELM_PLUGIN_NAME:-}" = csi-provisioner ]; then
 	# Helm 4 discards what a plugin that fails has printed. But it quotes output that is no object, and fails too.
 	printf '|\n  csi-provisioner was not swapped in:\n'

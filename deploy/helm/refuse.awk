@@ -132,7 +132,7 @@ END {
 	for (w in sidecars) checkAccount(w)
 	for (object in missing)
 		if (missing[object] > 0)
-			refuse("kustomize would drop " object ": remove its annotation config.kubernetes.io/local-config, or use a newer kubectl")
+			refuse("kustomize would drop " object ": remove its annotation config.kubernetes.io/local-config")
 	if (!found)
 		refuse("no container has the name or the image of external-provisioner: add yours to deploy/swap/steps/find.yaml")
 	exit refused

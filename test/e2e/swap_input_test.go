@@ -9,9 +9,11 @@ import (
 	"unicode/utf16"
 
 	"github.com/google/go-cmp/cmp"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 
 	"github.com/csi-sidecars/external-provisioner/test/util/manual"
+	"github.com/csi-sidecars/external-provisioner/test/util/sidecar"
 )
 
 // oddObjects are manifests that kustomize refuses or changes, or that a careless way to normalize them would.
@@ -96,15 +98,34 @@ func objectsIn(t *testing.T, manifests string) map[string]any {
 	return objects
 }
 
+// These are the ways to run the post-renderer.
+const (
+	swapByFilter = "deploy/helm/post-render.sh my-driver/settings.yaml <my-driver/driver.yaml"
+	swapByHelm3  = "helm3 template chart --post-renderer deploy/helm/post-render.sh --post-renderer-args my-driver/settings.yaml"
+	swapByHelm4  = "helm plugin install deploy/helm >/dev/null && " +
+		"helm template chart --post-renderer csi-provisioner --post-renderer-args my-driver/settings.yaml"
+)
+
+// prepareSwap returns a workstation without a kubeconfig, on which the command swaps the sidecar in the manifests.
+func prepareSwap(t *testing.T, w *sidecar.World, command, manifests string) *manual.Workstation {
+	t.Helper()
+	if _, err := exec.LookPath("helm3"); command == swapByHelm3 && err != nil {
+		t.Skip("Helm 3 is not installed: run `make tools test`")
+	}
+	if command == swapByHelm4 {
+		requireHelm(t)
+	}
+	ws := manual.NewWorkstation(t, w)
+	ws.Kubeconfig = ""
+	swapCase{chart: "by-image"}.prepare(t, ws)
+	ws.Write("my-driver/driver.yaml", manifests)
+	ws.Write("chart/templates/driver.yaml", manifests)
+	return ws
+}
+
 // The post-renderer passes on the objects that kubectl would read. It needs no kubeconfig for that.
 func TestSwapReadsManifestsAsKubectlDoes(t *testing.T) {
 	t.Parallel()
-	const (
-		filter = "deploy/helm/post-render.sh my-driver/settings.yaml <my-driver/driver.yaml"
-		helm3  = "helm3 template chart --post-renderer deploy/helm/post-render.sh --post-renderer-args my-driver/settings.yaml"
-		helm4  = "helm plugin install deploy/helm >/dev/null && " +
-			"helm template chart --post-renderer csi-provisioner --post-renderer-args my-driver/settings.yaml"
-	)
 	w := newWorld(t)
 	driver := string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml")))
 	windows := utf16.Encode([]rune("\ufeff" + strings.ReplaceAll(driver+oddObjects, "\n", "\r\n")))
@@ -113,48 +134,105 @@ func TestSwapReadsManifestsAsKubectlDoes(t *testing.T) {
 	swapped := strings.Replace(driver, "mirror.example.com:5000/csi-provisioner:v6.3.0", swappedImage, 1)
 
 	for name, tc := range map[string]struct{ command, input, refused string }{
-		"YAML":                     {command: filter, input: driver + oddObjects},
-		"as PowerShell saves YAML": {command: filter, input: fromPowerShell},
-		"several JSON objects":     {command: filter, input: json},
-		"Helm 3":                   {command: helm3, input: driver + oddObjects},
-		"Helm 4":                   {command: helm4, input: driver + oddObjects},
-		"no objects":               {command: filter, input: "# nothing\n", refused: "no objects"},
-		"a broken last document":   {command: filter, input: driver + "---\ndata: [\n", refused: "error parsing"},
+		"YAML":                     {command: swapByFilter, input: driver + oddObjects},
+		"as PowerShell saves YAML": {command: swapByFilter, input: fromPowerShell},
+		"with CRLF":                {command: swapByFilter, input: strings.ReplaceAll(driver+oddObjects, "\n", "\r\n")},
+		"with a byte-order mark":   {command: swapByFilter, input: "\ufeff" + driver + oddObjects},
+		"several JSON objects":     {command: swapByFilter, input: json},
+		"Helm 3":                   {command: swapByHelm3, input: driver + oddObjects},
+		"Helm 4":                   {command: swapByHelm4, input: driver + oddObjects},
+		"no objects":               {command: swapByFilter, input: "# nothing\n", refused: "no objects"},
+		"a broken last document":   {command: swapByFilter, input: driver + "---\ndata: [\n", refused: "error parsing"},
 		"an object that kustomize drops": {
-			command: filter, refused: "would drop Secret/local",
-			input: driver + "---\n{apiVersion: v1, kind: Secret, metadata: {name: local, annotations: {config.kubernetes.io/local-config: 'true'}}}",
+			command: swapByFilter, refused: "would drop DaemonSet/local",
+			input: driver + "---\n" + strings.Replace(driver, "{name: controller}", "{name: local, annotations: {config.kubernetes.io/local-config: 'true'}}", 1),
 		},
-		"an object without a name": {
-			command: filter, input: driver + "---\n{apiVersion: batch/v1, kind: Job, metadata: {generateName: a-}}",
-			refused: "missing metadata.name",
-		},
+		"no workload": {command: swapByFilter, input: oddObjects, refused: "no Deployment, StatefulSet or DaemonSet"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			if _, err := exec.LookPath("helm3"); tc.command == helm3 && err != nil {
-				t.Skip("Helm 3 is not installed: run `make tools test`")
-			}
-			if tc.command == helm4 {
-				requireHelm(t)
-			}
-			ws := manual.NewWorkstation(t, w)
-			ws.Kubeconfig = ""
-			swapCase{chart: "by-image"}.prepare(t, ws)
-			ws.Write("my-driver/driver.yaml", tc.input)
-			ws.Write("chart/templates/driver.yaml", tc.input)
-
+			ws := prepareSwap(t, w, tc.command, tc.input)
 			if tc.refused != "" {
 				wantRefusal(t, ws, tc.command, tc.refused)
 				return
 			}
 			output := ws.Run(tc.command)
-			if tc.command == helm4 {
+			if tc.command == swapByHelm4 {
 				// Helm 4.2 adds this blank line itself, before any post-renderer sees the script.
 				output = strings.Replace(output, "then\n\n", "then\n", 1)
 			}
 			if diff := cmp.Diff(objectsIn(t, swapped+"---"+plainObjects), objectsIn(t, output)); diff != "" {
 				t.Errorf("objects (-want +got):\n%s", diff)
 			}
+		})
+	}
+}
+
+// hooks are objects that Helm accepts, although their names aren't unique. Each has a label that is.
+const hooks = `---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: csi-controller, labels: {id: account}}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: csi-controller, labels: {id: early-account}, annotations: {helm.sh/hook: pre-install}}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: check, labels: {id: before}, annotations: {helm.sh/hook: pre-install}}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {name: check, labels: {id: after}, annotations: {helm.sh/hook: post-install}}}
+---
+{apiVersion: batch/v1, kind: Job, metadata: {generateName: migrate-, labels: {id: unnamed}, annotations: {helm.sh/hook: pre-upgrade}}}
+`
+
+func TestSwapLeavesHooksAlone(t *testing.T) {
+	t.Parallel()
+	labeled := func(manifests string) map[string]any {
+		objects := map[string]any{}
+		for document := range strings.SplitSeq(manifests, "\n---\n") {
+			var object unstructured.Unstructured
+			if yaml.Unmarshal([]byte(document), &object.Object) == nil && object.GetLabels()["id"] != "" {
+				objects[object.GetLabels()["id"]] = object.Object
+			}
+		}
+		return objects
+	}
+	w := newWorld(t)
+	driver := string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml")))
+	for name, command := range map[string]string{"a filter": swapByFilter, "Helm 3": swapByHelm3, "Helm 4": swapByHelm4} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			output := prepareSwap(t, w, command, driver+hooks).Run(command)
+			wantOutput(t, output, swappedImage)
+			if diff := cmp.Diff(labeled(hooks), labeled(output)); diff != "" || len(labeled(hooks)) != 5 {
+				t.Errorf("objects (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+func TestSwapRefusesMistypedSettings(t *testing.T) {
+	t.Parallel()
+	const (
+		head = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n  name: csi-provisioner-swap\n" +
+			"  annotations: {config.kubernetes.io/local-config: 'true'}\n"
+		data  = "data:\n  namespace: storage\n"
+		image = "  image: " + swappedImage + "\n"
+	)
+	w := newWorld(t)
+	driver := string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml")))
+	for name, tc := range map[string]struct{ settings, refused string }{
+		"a separate tag":         {data + "  image: example.com/csi-provisioner\n  tag: v1.0.0\n", `in "tag": write image as one text`},
+		"an image as in a chart": {data + "  image: {repository: example.com/csi-provisioner, tag: v1}\n", `in "image": write image as one text`},
+		"a capital letter":       {data + image + "  Port: '9811'\n", `unknown key "Port": data takes`},
+		"a port beside data":     {data + image + "port: '9811'\n", `"port" outside of data: indent it`},
+		"a port in metadata":     {"  port: '9811'\n" + data + image, `"metadata.port" outside of data`},
+		"a space":                {data + "  image: '" + swappedImage + " '\n", `"image" is "` + swappedImage + ` ": remove`},
+		"a line break":           {data + "  image: >\n    " + swappedImage + "\n", `"image" is "` + swappedImage + `\n": remove`},
+		"no value":               {data + image + "  port:\n", `"port" has no value`},
+		"no image":               {data, "need an image and a namespace"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ws := prepareSwap(t, w, swapByFilter, driver)
+			ws.Write("my-driver/settings.yaml", head+tc.settings)
+			wantRefusal(t, ws, swapByFilter, tc.refused)
 		})
 	}
 }
