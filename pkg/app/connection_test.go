@@ -167,6 +167,55 @@ func TestTimeoutNamesItsFlag(t *testing.T) {
 	}
 }
 
+// withLogin runs a command whose credential plugin is the script, and returns how often that was started.
+// The script closes its standard error, which would keep the test waiting after the command has ended.
+func withLogin(t *testing.T, script, command string, respond http.HandlerFunc) (stderr string, starts int) {
+	t.Helper()
+	log := filepath.Join(t.TempDir(), "starts")
+	user := &clientcmdapi.AuthInfo{Exec: &clientcmdapi.ExecConfig{
+		APIVersion: "client.authentication.k8s.io/v1", InteractiveMode: clientcmdapi.NeverExecInteractiveMode,
+		Command: "sh", Args: []string{"-c", `exec 2>&-; echo >>"$0"; ` + script, log},
+	}}
+	url, caFile := serveTLS(t, respond)
+	got := start(t, "fail", homeWith(t, url, caFile, user), strings.Fields(command)...).wait(t)
+	started, _ := os.ReadFile(log) // It is missing if the command has ended before the first start.
+	return got.stdout + got.stderr, len(started)
+}
+
+func TestCredentialPluginCannotHoldUpACommand(t *testing.T) {
+	t.Parallel()
+	const credential = `echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "t"}}'`
+	for _, command := range append([]string{"undelete -n a a --restart"}, readingCommands...) {
+		t.Run(command+"/it hangs", func(t *testing.T) {
+			t.Parallel()
+			// The plugin ends only when the test removes its file.
+			output, _ := withLogin(t, `while [ -e "$0" ]; do sleep 1; done`, command+" --wait=300ms", http.NotFound)
+			if !strings.Contains(output, "--wait") {
+				t.Errorf("the command says: %s", output)
+			}
+		})
+		t.Run(command+"/it fails", func(t *testing.T) {
+			t.Parallel()
+			const startsOfKubectl = 5
+			output, starts := withLogin(t, "exit 7", command, http.NotFound)
+			if starts > startsOfKubectl || !strings.Contains(output, "exit code 7") {
+				t.Errorf("after %d starts, the command says: %s", starts, output)
+			}
+		})
+		t.Run(command+"/it takes seven seconds", func(t *testing.T) {
+			t.Parallel()
+			var isLoggedIn atomic.Bool
+			output, starts := withLogin(t, "sleep 7; "+credential, command, func(w http.ResponseWriter, r *http.Request) {
+				isLoggedIn.Store(r.Header.Get("Authorization") == "Bearer t")
+				w.WriteHeader(http.StatusForbidden)
+			})
+			if !isLoggedIn.Load() || starts != 1 || strings.Contains(output, "deadline exceeded") {
+				t.Errorf("after %d starts, the command says: %s", starts, output)
+			}
+		})
+	}
+}
+
 // waitForClient returns when the client has given up. The server notices that only after it has read the body.
 func waitForClient(r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)

@@ -58,6 +58,11 @@ func newClients(ctx context.Context, o *options.Options, wrap transport.WrapperF
 		config.Wrap(p.afterLogin)
 		settings.AroundLogin = p.aroundLogin
 	}
+	if config.ExecProvider != nil {
+		login := newLogin()
+		config.Wrap(login.after)
+		settings.AroundLogin = transport.Wrappers(settings.AroundLogin, login.around)
+	}
 	return cluster.NewClients(config, settings)
 }
 

@@ -7,6 +7,7 @@
 //
 //  1. query.go defines Command and Base, with the shared flags, their validation and logging.
 //  2. connection.go adds kubectl's connection flags, and clients.go builds the API clients.
+//     login.go limits the wait for a credential plugin.
 //  3. progress.go tells the user what a slow command is reading.
 //  4. output.go prints the Answer as a table, JSON or YAML.
 //
