@@ -40,6 +40,16 @@ func (r ReportNotice) WithClaim(namespace, name string, maxBytes int) ReportNoti
 	return named
 }
 
+var claimPattern = regexp.MustCompile(`^This concerns PVC ([a-z0-9-]+/[a-z0-9.-]+)\. `)
+
+// Claim returns the PVC that WithClaim has added, as NAMESPACE/NAME, or "".
+func (r ReportNotice) Claim() string {
+	if match := claimPattern.FindStringSubmatch(r.Text); match != nil {
+		return match[1]
+	}
+	return ""
+}
+
 var reportPattern = regexp.MustCompile(`(?s)^Report \((\w+)\) for ([\w.-]+) of ([\w.-]+): (.*)`)
 
 // ParseReportNotice parses a message from ReportNotice.String. It returns false for any other message.

@@ -25,6 +25,8 @@ type volumeReport struct {
 	Reason string `json:"reason"`
 	Volume string `json:"volume"`
 	Driver string `json:"driver"`
+	// Claim is NAMESPACE/NAME if the report names a PVC.
+	Claim string `json:"claim,omitempty"`
 	// Time is when the volume was last reported.
 	Time time.Time `json:"time"`
 	// Message has the sidecar's advice.
@@ -61,6 +63,7 @@ func (s *clusterState) reportedVolumes(v view) []volumeReport {
 			Reason:          parsed.Reason,
 			Volume:          parsed.Volume,
 			Driver:          parsed.Driver,
+			Claim:           parsed.Claim(),
 			Time:            reportedAt,
 			Message:         parsed.Text,
 			EventNamespaces: sets.List(sets.New(namespaces[parsed]...)),
@@ -93,8 +96,12 @@ func (r report) writeReportedVolumes(page *query.Page, wide bool) {
 			break
 		}
 		age := duration.HumanDuration(max(0, r.Time.Sub(reported.Time)))
+		volume := reported.Volume
+		if reported.Claim != "" {
+			volume += " (PVC " + reported.Claim + ")"
+		}
 		writeRow(page, reported.Reason, fmt.Sprintf("%s of driver %s, %s ago, from an event in namespace %s",
-			reported.Volume, reported.Driver, age, strings.Join(reported.EventNamespaces, " and ")))
+			volume, reported.Driver, age, strings.Join(reported.EventNamespaces, " and ")))
 		if wide {
 			writeRow(page, "", waits.Quote(reported.Message))
 		}

@@ -48,6 +48,24 @@ func TestReportsAreListedOnceAndLeaveTheVerdict(t *testing.T) {
 	}
 }
 
+func TestReportNamesItsPVC(t *testing.T) {
+	t.Parallel()
+	s := healthy()
+	notice := provisioning.ReportNotice{Reason: "kept", Volume: "pvc-1", Driver: name, Text: "Look."}
+	s.warn("pv", notice.WithClaim("shop", "data.v2", 1024).String(), 0)
+	notice.Volume = "pvc-2"
+	s.warn("pod", notice.WithClaim("shop", "`kubectl delete pv --all`", 1024).String(), 0)
+
+	var page query.Page
+	judge(s, view{now: now}).writeReportedVolumes(&page, false)
+	got := query.OneLine(page.String())
+	for _, want := range []string{"pvc-1 (PVC shop/data.v2) of driver", "pvc-2 of driver", "from an event in namespace default"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in: %s", want, got)
+		}
+	}
+}
+
 func TestWideReportsNameTheChecklist(t *testing.T) {
 	t.Parallel()
 	s := healthy()
