@@ -49,7 +49,8 @@ func TestExamplesGetVolumes(t *testing.T) {
 	s.sidecar = sidecar.Start(t, w.Options("--feature-gates=CrossNamespaceVolumeDataSource=true"))
 	teamB := *w
 	teamB.Namespace = s.createNamespace()
-	names := strings.NewReplacer("csi.example.com", w.Driver.Name(), "example-", w.Namespace+"-", "team-a", w.Namespace, "team-b", teamB.Namespace)
+	names := strings.NewReplacer("csi.example.com", w.Driver.Name(), "example-", w.Namespace+"-", "team-a", w.Namespace, "team-b", teamB.Namespace,
+		"namespace: default", "namespace: "+w.Namespace)
 
 	for _, file := range []string{"classes.yaml", "claim.yaml", "block.yaml", "secrets.yaml", "clone.yaml"} {
 		s.applyExample(file, names)

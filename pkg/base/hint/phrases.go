@@ -11,6 +11,8 @@ const (
 	RaiseTimeout = "if the driver needs longer, raise "
 	// MightNotBeScheduled precedes the cause in the event CapacityUnknown.
 	MightNotBeScheduled = "might not be scheduled: "
+	// WithoutSecret precedes NAMESPACE/NAME in the error of a DeleteVolume call that lacked its Secret.
+	WithoutSecret = "the call was made without secret "
 	// ExplainPV precedes the name of the PersistentVolume in the event WaitForDeletion.
 	ExplainPV = "explain pv/"
 )

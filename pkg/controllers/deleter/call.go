@@ -8,6 +8,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/klog/v2"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/process/loop"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
@@ -70,7 +71,7 @@ func (c *Controller) readSecret(ctx context.Context, call *deleteCall, afterFail
 	switch {
 	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		logger.Info("Cannot read the secret, deleting without it", "secret", klog.KRef(ref.Namespace, ref.Name), "err", err)
-		call.Note = fmt.Sprintf("the call was made without secret %s/%s; restore it, or access to it: %v",
+		call.Note = fmt.Sprintf(hint.WithoutSecret+"%s/%s; restore it, or access to it: %v",
 			ref.Namespace, ref.Name, err)
 	case err != nil:
 		return fmt.Errorf("read secret %s in namespace %s for deleting PersistentVolume %s: %w",

@@ -61,6 +61,8 @@ type VolumeFacts struct {
 	UnseenDelay string
 	// KeepsWorking is the result of Cluster.KeepsWorking.
 	KeepsWorking bool
+	// Namespaces has at least the namespace of the volume's PVC, if that exists. It is rarely read.
+	Namespaces Lazy[map[string]*corev1.Namespace]
 }
 
 // IgnoresDelays reports whether the guards treat the delete delay of the volume as over.
@@ -164,11 +166,28 @@ func (f *VolumeFacts) waitFromVerdict(verdict deleteguard.Verdict, delay provisi
 		return w
 	}
 	w := f.waitForSidecar()
+	if lost := f.LostNamespace(); lost != "" {
+		w.Cause, w.AdvisesOnData = w.Cause+". "+lost, true
+	}
 	mayHaveUnseenDelay := f.UnseenDelay != "" && delay.Until.IsZero() && pv.DeletionTimestamp == nil
 	if w.Level == Transient && mayHaveUnseenDelay {
 		return newWait(Intended, ReasonUnknown, w.Cause+": it may be waiting for "+f.UnseenDelay)
 	}
 	return w
+}
+
+// LostNamespace completes the sidecar's advice to restore a Secret that has gone with the PVC's
+// namespace. It returns "" in any other case.
+func (f *VolumeFacts) LostNamespace() string {
+	namespace := f.Volume.Claim.Namespace
+	if f.Failure == nil || !strings.Contains(f.Failure.Message, hint.WithoutSecret+namespace+"/") {
+		return ""
+	}
+	all, err := f.Namespaces.get(namespace)
+	if found := all[namespace]; err != nil || (found != nil && found.DeletionTimestamp == nil) {
+		return ""
+	}
+	return "Namespace " + namespace + " has been deleted, so create it again before you restore the Secret"
 }
 
 // waitForCaches returns the wait for the sidecar's caches, which only an event shows. isLagging is

@@ -43,6 +43,6 @@ func (r *Report) checkPendingMigration(settings Settings, facts ClusterFacts) {
 
 	// The verdict describes the sidecar after the migration, so a bare Yes would mislead.
 	if r.CrashSafe.Verdict == Yes {
-		r.CrashSafe.Reason = "once csi-provisioner replaces external-provisioner, which runs now and is not"
+		r.CrashSafe.Reason = "once csi-provisioner replaces external-provisioner, which runs now and is not crash-safe"
 	}
 }

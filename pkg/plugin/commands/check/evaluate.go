@@ -29,6 +29,7 @@ func (r *Report) Evaluate(settings Settings, facts ClusterFacts) {
 		r.checkClasses(settings, facts)
 		r.checkNames(settings.Driver, settings.naming)
 		r.checkReusedDirectories(settings, facts)
+		r.checkSecretsOfTenants(settings, facts)
 		r.checkPendingMigration(settings, facts)
 		r.checkRebind(settings, facts)
 		r.checkLeaderLease(settings, facts)

@@ -1,7 +1,7 @@
 package check
 
 // This file covers the provisioner Secrets that StorageClasses refer to: which permissions the
-// sidecar needs to read them, and whether they exist.
+// sidecar needs to read them, whether they exist, and whether they outlast the PVCs.
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/util/workqueue"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/secret"
 )
@@ -80,6 +81,32 @@ func secretRole(class *storagev1.StorageClass) (role requiredRole, hasSecret boo
 		}
 	}
 	return role, true
+}
+
+// checkSecretsOfTenants warns of each class whose provisioner Secret is deleted with the namespace of a PVC,
+// and so often before DeleteVolume needs it.
+func (r *Report) checkSecretsOfTenants(settings Settings, facts ClusterFacts) {
+	for _, class := range classesOf(settings.Driver, facts.Classes) {
+		isRetained := ptr.Deref(class.ReclaimPolicy, "") == corev1.PersistentVolumeReclaimRetain
+		if !isRetained && hasSecretBesideClaim(class.Parameters) {
+			r.Add(Warning, checkTypeClasses,
+				"StorageClass %s has its provisioner Secret in the namespace of each PVC, so if that namespace is deleted, "+
+					"DeleteVolume is called without the Secret: for new PVCs, use a class whose Secrets are in the "+
+					"driver's namespace, with ${pvc.namespace} as their name",
+				class.Name)
+		}
+	}
+}
+
+// hasSecretBesideClaim reports whether the provisioner Secret of a class is in the namespace of the PVC.
+func hasSecretBesideClaim(parameters map[string]string) bool {
+	const token, namespace = "${pvc.namespace}", "namespace-of-claim"
+	filledIn := map[string]string{}
+	for key, value := range parameters {
+		filledIn[key] = strings.ReplaceAll(value, token, namespace)
+	}
+	ref, err := secret.Resolve(secret.Provisioner, withPlaceholders(filledIn), secret.Names{})
+	return err == nil && ref != nil && ref.Namespace == namespace
 }
 
 // readSecretProblems returns a problem for each class whose provisioner Secret is missing or may be

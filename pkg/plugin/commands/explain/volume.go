@@ -15,6 +15,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/base/hint"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/operations"
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/follow"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/locate"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/plugin/waits"
@@ -99,6 +100,10 @@ func (x *Explainer) PersistentVolume(ctx context.Context, name string) (*VolumeE
 	// If the operation holds the deletion up, its record is the cause already, and needs no note.
 	if record != nil && !verdict.Operation {
 		expl.addNotef("The operation has finished, but %s.", waits.OfFinished(*record, facts.Now).Cause)
+	}
+	facts.Namespaces = follow.New(ctx, x.Reader.Client, facts.Volume.Claim.Namespace).Namespaces
+	if lost := facts.LostNamespace(); lost != "" {
+		expl.addNotef("%s.", lost)
 	}
 	expl.noteRetryCommand(x.RetryMax, "retry the deletion now, which erases the data", remedy.RetryDeletion(pv.Name))
 	x.conclude(&expl.Explanation)

@@ -93,6 +93,7 @@ func (d *driver) volumeFacts(
 		RetryMax:     opts.Work.RetryMax,
 		UnseenDelay:  d.describeUnreadableDelay(pv),
 		KeepsWorking: d.onDemand.KeepsWorking(pv),
+		Namespaces:   d.onDemand.Namespaces,
 		Serving:      d.serving(),
 		ClassUnknown: d.ClassesErr != nil,
 	}
