@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -32,6 +33,7 @@ func BenchmarkRoundTrips(b *testing.B) {
 	for _, volumes := range []int{30, 3000} {
 		b.Run(fmt.Sprint("volumes=", volumes), func(b *testing.B) {
 			s := newBusyStage(b, volumes)
+			s.addStuckClaims()
 			b.Run("kubectl-describe", func(b *testing.B) {
 				kubectl := filepath.Join(root, "bin", "cluster", "kubectl")
 				s.measure(b, "Used By", func() *exec.Cmd {
@@ -42,8 +44,9 @@ func BenchmarkRoundTrips(b *testing.B) {
 				{"explain-bound", "explain v-0 -n team-0", "is bound"},
 				{"explain-pending", "explain waiting-0 -n team-0", "no space"},
 				{"explain-pod", "explain pod/waiting-0 -n team-0", "no space"},
-				{"explain-all", "explain -A", "waiting-2"},
-				{"status", "status", "1 stuck"},
+				{"explain-stuck", "explain v-1 -n team-0", "cannot be attached"},
+				{"explain-all", "explain -A", "no free slot"},
+				{"status", "status", "no free slot"},
 				{"check", "check deploy/controller-0 -n storage", "checks passed"},
 				{"deleted", "deleted -A", "doomed"},
 				{"operations", "operations", "No operation"},
@@ -112,15 +115,6 @@ func newBusyStage(tb testing.TB, volumes int) *stage {
 		cluster.Create(tb, storage.CSINodes().Create, csiNode)
 	}
 
-	podWith := func(claim, node string) *corev1.Pod {
-		return &corev1.Pod{Name: claim, Spec: corev1.PodSpec{
-			NodeName: node,
-			Containers: []corev1.Container{{
-				Name: "app", Image: "app:v1", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
-			}},
-			Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(claim)}},
-		}}
-	}
 	for i, driver := range drivers {
 		s.deployLeader(fmt.Sprint("controller-", i), driver)
 		cluster.Create(tb, storage.CSIDrivers().Create, &storagev1.CSIDriver{Name: driver})
@@ -166,6 +160,39 @@ func newBusyStage(tb testing.TB, volumes int) *stage {
 		return err
 	})
 	return s
+}
+
+func podWith(claim, node string) *corev1.Pod {
+	return &corev1.Pod{Name: claim, Spec: corev1.PodSpec{
+		NodeName: node,
+		Containers: []corev1.Container{{
+			Name: "app", Image: "app:v1", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}},
+		}},
+		Volumes: []corev1.Volume{{Name: "data", VolumeSource: claimSource(claim)}},
+	}}
+}
+
+// addStuckClaims keeps the pods of the bound PVCs v-1 to v-3 from starting, because their volumes can't be attached.
+// It also adds a PVC that has lost its PV.
+func (s *stage) addStuckClaims() {
+	s.tb.Helper()
+	pods, attachments := s.c.Client().CoreV1().Pods("team-0"), s.c.Client().StorageV1().VolumeAttachments()
+	for _, name := range []string{"v-1", "v-2", "v-3"} {
+		s.check(cluster.Modify(s.tb.Context(), name, attachments.Get, attachments.UpdateStatus, func(a *storagev1.VolumeAttachment) {
+			a.Status = storagev1.VolumeAttachmentStatus{AttachError: &storagev1.VolumeError{Message: "no free slot", Time: metav1.Now()}}
+		}))
+		s.check(cluster.Modify(s.tb.Context(), name, pods.Get, pods.UpdateStatus, func(pod *corev1.Pod) {
+			since := metav1.NewTime(time.Now().Add(-time.Hour))
+			pod.Status = corev1.PodStatus{Phase: corev1.PodPending, StartTime: &since, Conditions: []corev1.PodCondition{
+				{Type: corev1.PodScheduled, Status: corev1.ConditionTrue, LastTransitionTime: since},
+			}}
+		}))
+	}
+	claims := s.c.Client().CoreV1().PersistentVolumeClaims("team-0")
+	lost := fixture.Claim("lost").Namespace("team-0").Class(stagedDriver).For(stagedDriver).Bound("missing").Obj()
+	_, err := createWithStatus(s.tb, claims.Create, claims.UpdateStatus, lost,
+		func(claim *corev1.PersistentVolumeClaim) { claim.Status.Phase = corev1.ClaimLost })
+	s.check(err)
 }
 
 // createWithStatus creates an object, and then writes the status that setStatus gives it.

@@ -34,3 +34,22 @@ func TestRoundTripsOfExplain(t *testing.T) {
 		}
 	}
 }
+
+// The stage has a Terminating PVC, whose description needs the same lists.
+func TestExplainDownloadsLargeListsOnce(t *testing.T) {
+	t.Parallel()
+	s := newBusyStage(t, 30)
+	s.addStuckClaims()
+	command := exec.CommandContext(t.Context(), sidecar.Binary(t), "explain", "-A", "-o", "json")
+	var stdout strings.Builder
+	command.Stdout = &stdout
+	traffic, _ := apiproxy.Measure(t, s.kubeconfig, command)
+
+	wantOutput(t, stdout.String(), "PVC doomed is being deleted")
+	for _, resource := range []string{"pods", "persistentvolumeclaims", "persistentvolumes", "volumeattachments"} {
+		lists := slices.DeleteFunc(slices.Clone(traffic.Requests), func(r apiproxy.Request) bool {
+			return !strings.Contains(r.URI, "/v1/"+resource+"?")
+		})
+		expect(t, len(lists) == 1, "one list of all "+resource, lists)
+	}
+}

@@ -74,6 +74,9 @@ func (r *Reader) listPods(ctx context.Context, keep func(*corev1.Pod) bool) (wai
 	pods := waits.Pods{}
 	list := r.client.CoreV1().Pods(r.namespace).List
 	err := locate.Each(ctx, r.largeQuery("pods", 2000), list, func(pod *corev1.Pod) {
+		if r.OnPod != nil {
+			r.OnPod(pod)
+		}
 		if keep(pod) {
 			pods.Add(pod)
 		}

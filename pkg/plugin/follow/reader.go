@@ -24,6 +24,8 @@ type Reader struct {
 	Err error
 	// AllClaims, if not nil, are the PVCs of the whole cluster. Claims then sends no request.
 	AllClaims waits.Claims
+	// OnPod, if set, is called with each pod that is listed.
+	OnPod func(*corev1.Pod)
 	// SavesRoundTrips asks for larger pages of the large lists, which takes more memory.
 	SavesRoundTrips bool
 

@@ -78,6 +78,8 @@ type Survey struct {
 	// OnPod, if set, is called with each pod of the cluster, so that the caller need not list the
 	// pods again.
 	OnPod func(*corev1.Pod)
+	// SidecarPods, if not nil, replaces the list of all pods, which the caller has read already.
+	SidecarPods SidecarPods
 	// OnWorkload, if set, is called likewise with each Deployment, StatefulSet and DaemonSet, one at a time.
 	OnWorkload func(metav1.Object)
 	// SkipRights skips the slow requests: the log of each sidecar, and the review of all its
@@ -123,17 +125,27 @@ func (inv *Inventory) Records() []operations.Record {
 	return dated(recordReader.RecordsOf(inv.Leases), inv.LeasesAsOf)
 }
 
-// listSidecarPods returns the pods that have a sidecar.
-func (s Survey) listSidecarPods(ctx context.Context) ([]*corev1.Pod, error) {
-	var pods []*corev1.Pod
+// SidecarPods are the pods that have a sidecar.
+type SidecarPods []*corev1.Pod
+
+// Add adds the pod if it has a sidecar.
+func (p *SidecarPods) Add(pod *corev1.Pod) {
+	if len(workload.Sidecars(&pod.Spec)) > 0 {
+		// Without the copy, the pod would keep its whole page of the list in memory.
+		*p = append(*p, pod.DeepCopy())
+	}
+}
+
+func (s Survey) listSidecarPods(ctx context.Context) (SidecarPods, error) {
+	if s.SidecarPods != nil {
+		return s.SidecarPods, nil
+	}
+	var pods SidecarPods
 	err := EachIn(ctx, s.queryFor("pods"), s.Client.CoreV1().Pods, func(pod *corev1.Pod) {
 		if s.OnPod != nil {
 			s.OnPod(pod)
 		}
-		if len(workload.Sidecars(&pod.Spec)) > 0 {
-			// Without the copy, the pod would keep its whole page of the list in memory.
-			pods = append(pods, pod.DeepCopy())
-		}
+		pods.Add(pod)
 	})
 	return pods, err
 }

@@ -27,8 +27,8 @@ type Describer struct {
 	Options *options.Options
 	// Namespace is the namespace of all PVCs that will be described, or "" if they can be in any.
 	Namespace string
-	// PVs are all PersistentVolumes of the cluster, which the caller has already listed.
-	PVs []*corev1.PersistentVolume
+	// Listed must have the PVs. It may have the PVCs only if Namespace is "".
+	Listed
 	// Namespaces returns the namespaces that the caller has read, which saves a request for each PVC.
 	Namespaces func() (map[string]*corev1.Namespace, error)
 
@@ -62,8 +62,7 @@ func (d *Describer) Describe(
 		if !d.mayBeListed(ctx, name, claim) {
 			return Description{}, nil
 		}
-		knownPVs := func(context.Context, *connection) ([]*corev1.PersistentVolume, error) { return d.PVs, nil }
-		s, err := readWith(ctx, d.connection, d.Options, d.Namespace, knownPVs)
+		s, err := readWith(ctx, d.connection, d.Options, d.Namespace, d.Listed)
 		if err != nil {
 			return Description{}, withRoleHint(err)
 		}

@@ -26,31 +26,46 @@ import (
 
 // This file reads a cluster state from the API server.
 
-// pvLister returns all PVs of the cluster.
-type pvLister func(context.Context, *connection) ([]*corev1.PersistentVolume, error)
+// Listed are complete lists of the cluster that a caller has read already. A list that is nil is read again.
+type Listed struct {
+	PVs    []*corev1.PersistentVolume
+	Claims map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	// Attachments is keyed by the name of the PV.
+	Attachments map[string][]*storagev1.VolumeAttachment
+	SidecarPods locate.SidecarPods
+}
 
 // read returns a cluster state for the claims of the namespace ("" for all). It fails if the claims, PVs
 // or StorageClasses can't be listed. All other objects are optional.
 func read(ctx context.Context, c *connection, callerOptions *options.Options, namespace string) (*clusterState, error) {
-	return readWith(ctx, c, callerOptions, namespace, listPVs)
+	return readWith(ctx, c, callerOptions, namespace, Listed{})
 }
 
-// readWith is like read, but gets the PVs from the given function.
+// readWith is like read, but uses the lists that the caller has.
 func readWith(
-	ctx context.Context, c *connection, callerOptions *options.Options, namespace string, getPVs pvLister,
+	ctx context.Context, c *connection, callerOptions *options.Options, namespace string, listed Listed,
 ) (*clusterState, error) {
 	s := &clusterState{
 		callerOptions:        callerOptions,
 		namespace:            namespace,
 		workloadsByNamespace: map[string]workloads{},
+		pvs:                  listed.PVs,
+		claims:               listed.Claims,
+		attachments:          listed.Attachments,
 	}
 
 	var pvsErr, claimsErr error
-	s.readInventory(ctx, c,
-		func() { s.pvs, pvsErr = getPVs(ctx, c) },
-		func() { claimsErr = s.readClaims(ctx, c) },
-		func() { s.attachmentsErr = retryBriefly(ctx, func() error { return s.readAttachments(ctx, c) }) },
-	)
+	var reads []func()
+	if s.pvs == nil {
+		reads = append(reads, func() { s.pvs, pvsErr = listPVs(ctx, c) })
+	}
+	if s.claims == nil {
+		reads = append(reads, func() { claimsErr = s.readClaims(ctx, c) })
+	}
+	if s.attachments == nil {
+		reads = append(reads, func() { s.attachmentsErr = retryBriefly(ctx, func() error { return s.readAttachments(ctx, c) }) })
+	}
+	s.readInventory(ctx, c, listed.SidecarPods, reads...)
 
 	// The lists were read at the same time, so the claims can be older than the PVs.
 	if claimsErr == nil && slices.ContainsFunc(s.pvs, s.contradictsClaims) {
@@ -69,16 +84,17 @@ func readWith(
 
 // readInventory reads the StorageClasses, and looks for the sidecars. It runs the other reads at the
 // same time.
-func (s *clusterState) readInventory(ctx context.Context, c *connection, alongside ...func()) {
+func (s *clusterState) readInventory(ctx context.Context, c *connection, pods locate.SidecarPods, alongside ...func()) {
 	// A flag of the command must not override the sidecar's flag, because the command could then
 	// promise a delete delay that nobody enforces.
 	noFlags := options.New(options.Environment{})
 	survey := locate.Survey{
-		Client:     c.Interface,
-		Clock:      c.clock,
-		Caller:     noFlags,
-		Fallback:   s.callerOptions.LeaseNamespace(),
-		SkipRights: true,
+		Client:      c.Interface,
+		Clock:       c.clock,
+		Caller:      noFlags,
+		Fallback:    s.callerOptions.LeaseNamespace(),
+		SkipRights:  true,
+		SidecarPods: pods,
 	}
 	s.inventory = survey.Read(ctx, alongside...)
 }

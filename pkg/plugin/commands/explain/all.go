@@ -53,7 +53,7 @@ func (inv *invocation) explainAll(ctx context.Context) (query.Answer, error) {
 	if err := inv.listClusterAndStorage(ctx); err != nil {
 		return nil, err
 	}
-	inv.readAhead()
+	inv.readAheadForAll()
 	claims, err := inv.related.Claims()
 	if err != nil {
 		return nil, err

@@ -147,13 +147,29 @@ func (inv *invocation) readAhead() {
 	if inv.named != nil && inv.named.claim != nil {
 		reads = append(reads, start(inv.named.events))
 	}
-	for _, claim := range related.AllClaims {
-		if claim.DeletionTimestamp != nil {
-			// Healthy pods can hold up a deletion, and the list of all pods has the troubled ones too.
-			related.TroubledPods = related.Pods
-		}
-	}
+	// Some troubles involve healthy pods, and a second list would download all pods again.
+	related.TroubledPods = related.Pods
 	related.ReadAhead(append(reads, start(related.TroubledPods))...)
+}
+
+// readAheadForAll is readAhead for all namespaces. It also hands the large lists to the describer of
+// deleted PVCs, which would download them again.
+func (inv *invocation) readAheadForAll() {
+	if !inv.hasSharedLists() {
+		return
+	}
+	var sidecarPods locate.SidecarPods
+	inv.related.OnPod = sidecarPods.Add
+	inv.readAhead()
+
+	describer := inv.storage.describer
+	describer.Claims = inv.related.AllClaims
+	if inv.shared.attachmentsErr == nil {
+		describer.Attachments = inv.shared.attachments
+	}
+	if _, err := inv.related.Pods(); err == nil {
+		describer.SidecarPods = sidecarPods
+	}
 }
 
 // start returns a function that makes a lazy list read its objects.
