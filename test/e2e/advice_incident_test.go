@@ -174,8 +174,8 @@ func (in *incident) undoScript() string {
 // printedManifestCommand saves the manifest that undelete has printed, and returns the command that it has named for that.
 func (in *incident) printedManifestCommand() string {
 	printed := in.run("cat undelete.log")
-	in.ws.Write("printed.json", printedManifest.FindString(printed))
-	return regexp.MustCompile(`kubectl create -f`).FindString(printed) + " printed.json"
+	in.ws.Write(in.data.pv.Name+".json", printedManifest.FindString(printed))
+	return regexp.MustCompile(`kubectl create -f .*`).FindString(printed)
 }
 
 func (in *incident) replaceExampleNames(command string) string {

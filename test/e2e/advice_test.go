@@ -39,6 +39,12 @@ var allAdvice = map[string]advice{
 		trouble: imminentRollback,
 	},
 
+	"Delete, after a rescue": {
+		page:    "deletion.md",
+		begins:  `state=\$\((?s:.*?)\nfi`,
+		trouble: retainedAfterRescue,
+	},
+
 	"the patch for a renamed PVC": {
 		functions: []string{"Bind"},
 		print:     volumeEvent(`kubectl patch pv`),

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	corev1 "k8s.io/api/core/v1"
@@ -65,6 +66,27 @@ var imminentRollback = trouble{
 		in.wantIntact(in.data)
 	},
 	cureOtherwise: (*incident).rescue,
+}
+
+func (in *incident) wantPolicy(want corev1.PersistentVolumeReclaimPolicy) {
+	in.t.Helper()
+	pv := in.awaitPV(in.data.pv.Name, "exists", func(*corev1.PersistentVolume) bool { return true })
+	expect(in.t, pv.Spec.PersistentVolumeReclaimPolicy == want, "the policy "+string(want), pv.Spec.PersistentVolumeReclaimPolicy)
+	in.wantIntact(in.data)
+}
+
+var retainedAfterRescue = trouble{
+	cause:     func(in *incident) { in.setReclaimPolicy(in.data.pv.Name, corev1.PersistentVolumeReclaimRetain) },
+	wantCured: func(in *incident) { in.wantPolicy(corev1.PersistentVolumeReclaimDelete) },
+	// The PVC has been deleted again, but is still Bound, which is all that its PV shows.
+	cureOtherwise: func(in *incident) func() {
+		in.run(`kubectl patch pvc CLAIM -n NAMESPACE -p "metadata: {finalizers: [example.com/held]}"`)
+		in.run("kubectl delete pvc CLAIM -n NAMESPACE --wait=false")
+		return func() {
+			in.wantPolicy(corev1.PersistentVolumeReclaimRetain)
+			in.run(`kubectl patch pvc CLAIM -n NAMESPACE --type=merge -p "metadata: {finalizers: null}"`)
+		}
+	},
 }
 
 // copyOfData is what applying the saved YAML of the PVC under another name creates.
@@ -146,13 +168,16 @@ var missingPV = trouble{
 	cause: func(in *incident) {
 		other := in.createAndFill("other", in.class)
 		in.deleteDataPV()
+		var isRepaired atomic.Bool
 		createsNothing := interceptAPI(in.t, in.Cluster.Kubeconfig(), func(w http.ResponseWriter, r *http.Request) bool {
-			if r.Method == http.MethodPost {
+			isRefused := r.Method == http.MethodPost && !isRepaired.Load()
+			if isRefused {
 				http.Error(w, "not now", http.StatusForbidden)
 			}
-			return r.Method == http.MethodPost
+			return isRefused
 		})
 		in.run("! kubectl csi-provisioner undelete pv/VOLUME --kubeconfig=" + createsNothing + " 2>undelete.log")
+		isRepaired.Store(true) // The printed command uses the same connection.
 		in.run(`kubectl patch pv VOLUME --type=merge -p '{"metadata":{"finalizers":null}}'`)
 		in.awaitPhase("data", corev1.ClaimLost)
 		in.writeManifestAsDocumented(other.pv.Name)

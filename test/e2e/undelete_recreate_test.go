@@ -130,6 +130,7 @@ var interruptedRecreations = map[string]func(*doubleAccident){
 		a.wantAnswer(a.Cluster.Kubeconfig(), "undelete "+a.claim, 1, "has printed its manifest")
 		a.ws.Write(a.claim+".json", printedManifest.FindString(output))
 		a.ws.Run("kubectl create -f " + a.claim + ".json")
+		expect(a.t, regexp.MustCompile(`kubectl create -f \S+\.json --kubeconfig=`).MatchString(output), "a command with the connection flags", output)
 	},
 	"no permission to create PVs at first": func(a *doubleAccident) {
 		r := shippedRights(a.t, explainRights)

@@ -23,9 +23,9 @@ func RetryDeletion(pvName string) hint.Line {
 	return hint.Spell("kubectl annotate pv %s "+retryNow, pvName)
 }
 
-// CreateVolume creates a PersistentVolume from a saved manifest, whose file the user appends. A late
+// CreateVolume creates a PersistentVolume from a manifest that the user has saved as NAME.json. A late
 // paste fails while the name is taken. Otherwise it brings back a PersistentVolume with Retain.
-func CreateVolume() string { return "kubectl create -f" }
+func CreateVolume(pvName string) hint.Line { return hint.Spell("kubectl create -f %s.json", pvName) }
 
 const (
 	optOut = wellknown.AnnRebind + "=false"

@@ -11,6 +11,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/plugin/query"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/remedy"
 )
@@ -81,8 +82,8 @@ func (u *undeleter) recreate(ctx context.Context, v *volume, r request) error {
 func (u *undeleter) printManifest(old *corev1.PersistentVolume) {
 	// This can't fail, because the PV came from the API server.
 	manifest, _ := json.Marshal(successorOf(old))
-	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line, and pass it to " +
-		remedy.CreateVolume() + ".")
+	u.progress("pv/" + old.Name + " is Terminating. If it is ever missing, save the next line as " + old.Name + ".json, and use: " +
+		u.page.Command(query.CommandLineOf(remedy.CreateVolume(old.Name))))
 	u.progress(string(manifest))
 }
 

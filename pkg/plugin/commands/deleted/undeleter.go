@@ -26,6 +26,8 @@ type undeleter struct {
 	dryRun dryRun
 	// progress prints a line to stderr immediately, before the report.
 	progress func(line string)
+	// page adds the user's connection flags to a command in such a line.
+	page *query.Page
 	// holdSignals is the function holdSignals, except in tests.
 	holdSignals func(context.Context) (release func())
 
@@ -46,6 +48,7 @@ func (o *undeleteCommand) newUndeleter(s *clusterState, c *connection) *undelete
 		client:       c,
 		dryRun:       o.dryRun,
 		progress:     func(line string) { fmt.Fprintln(o.Stderr, query.Visible(line)) },
+		page:         o.NewPage(),
 		holdSignals:  holdSignals,
 		retained:     sets.New[string](),
 		recreated:    sets.New[string](),

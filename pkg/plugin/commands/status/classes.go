@@ -161,6 +161,7 @@ func (c classReport) writeOtherPolicy(page *query.Page, wide bool) {
 	}
 	query.WriteList(page, fmt.Sprintf("Note: StorageClass %s has the reclaim policy Delete, but %s Retain: %s. "+
 		"Such a volume is never deleted automatically. "+
-		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased.",
+		"After a rescue, restore Delete only once the new PVC is Bound, or the data can be erased: "+
+		"see docs/deletion.md#restore-delete in the manual.",
 		c.Name, volumesHave, pvNames))
 }
