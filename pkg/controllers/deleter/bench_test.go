@@ -24,6 +24,7 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning"
 	"github.com/csi-sidecars/external-provisioner/pkg/provisioning/deleteguard"
+	"github.com/csi-sidecars/external-provisioner/pkg/volume/shield"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 	"github.com/csi-sidecars/external-provisioner/test/util/fixture"
 	"github.com/csi-sidecars/external-provisioner/test/util/kit"
@@ -38,7 +39,8 @@ func BenchmarkIdleMinuteOfDelayedVolumes(b *testing.B) {
 	client := fakeapi.New()
 	for i := range volumes {
 		name := fmt.Sprint("pv-", i)
-		check(b, client.Tracker().Add(releasedAgo(released(name).Annotation(wellknown.AnnDeleteDelay, "24h"), 0)))
+		pv := releasedAgo(released(name).Annotation(wellknown.AnnDeleteDelay, "24h"), 0)
+		check(b, client.Tracker().Add(shield.Add(pv).AppliedTo(pv)))
 	}
 	setup, recorder := benchSetup(b, client), record.NewFakeRecorder(2*events)
 	registry := prometheus.NewRegistry()
