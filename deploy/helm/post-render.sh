@@ -12,23 +12,23 @@ reread() {
 	kubectl patch --local -f "$1" --type=merge -p '{}' -o "$2"
 }
 
-# divide writes the workloads on standard input to chart.yaml, and all other objects to others.json. Only the workloads
+# divide writes the workloads on standard input to chart.yaml, and all other objects to others. Only the workloads
 # go through kustomize, which needs unique names, reads some files differently, and can drop objects without an error.
 divide() {
 	reread - jsonpath='{@}{"\n"}' >"$dir/read.json" || return
 	# kustomize would give an annotation without a value the text "null". The pattern skips the keys and values before it.
 	sed -E -e :next -e 's/("kind":"[^"]*","metadata":\{"annotations":\{("([^"\\]|\\.)*"[:,])*)null/\1""/' -e 't next' \
 		"$dir/read.json" >"$dir/objects.json" || return
-	(cd "$dir" && awk -v end='{"apiVersion":"swap/v1","kind":"EndOfSwapDocument"}' '
-		/^[{]"apiVersion":"apps\// { print "---\n" $0 >"chart.yaml"; next }
-		{ print $0 "\n" end >"others.json" }' objects.json)
+	awk -v chart="$dir/chart.yaml" -f "$here/divide.awk" "$dir/objects.json" >"$dir/others"
 }
 
-# others prints the objects that aren't workloads. kubectl doesn't separate YAML documents, so divide has marked their ends.
-others() {
-	[ -f "$dir/others.json" ] || return 0
-	reread "$dir/others.json" yaml >"$dir/others.yaml" &&
-		sed -e '/^apiVersion: swap\/v1$/d' -e 's/^kind: EndOfSwapDocument$/---/' "$dir/others.yaml"
+# combine prints all objects in their first order. kubectl doesn't separate YAML documents, so an object marks each end.
+combine() {
+	reread "$dir/swapped.yaml" jsonpath='{@}{"\n"}' >"$dir/swapped.json" &&
+		awk -v end='{"apiVersion":"swap/v1","kind":"EndOfSwapDocument"}' -f "$here/combine.awk" \
+			"$dir/swapped.json" "$dir/others" >"$dir/all.json" &&
+		reread "$dir/all.json" yaml >"$dir/all.yaml" &&
+		sed -e '/^apiVersion: swap\/v1$/d' -e 's/^kind: EndOfSwapDocument$/---/' "$dir/all.yaml"
 }
 
 # facts prints a line for each fact of the objects in a file. It needs no cluster.
@@ -43,7 +43,7 @@ render() {
 	kubectl patch --local -f "$settings" --type=merge -p "{\"data\": {\"serviceAccount\": \"$first\"}}" -o yaml \
 		>"$dir/settings.yaml" || return
 	{
-		printf 'resources: [chart.yaml, settings.yaml]\ncomponents: [swap]\npatches:\n'
+		printf 'resources: [chart.yaml, settings.yaml]\ncomponents: [swap]\nsortOptions: {order: fifo}\npatches:\n'
 		for account; do
 			printf -- '- target: {kind: RoleBinding, labelSelector: app.kubernetes.io/name=csi-provisioner-leases}\n'
 			printf '  patch: |\n    - {op: add, path: /subjects/-, value: {kind: ServiceAccount, name: "%s"}}\n' "$account"
@@ -72,7 +72,7 @@ swap() {
 		awk -f "$here/refuse.awk" "$dir/settings" swapped=0 "$dir/before" swapped=1 "$dir/after" >&2 &&
 		accounts=$(awk -f "$here/accounts.awk" "$dir/settings" "$dir/after") || return
 	# shellcheck disable=SC2086 # one argument for each account
-	render "$1" $accounts && others && cat "$dir/swapped.yaml"
+	render "$1" $accounts && combine
 }
 
 if swap "$@" >"$dir/result.yaml" 2>"$dir/errors"; then

@@ -5,7 +5,7 @@ BEGIN { keys = "image, namespace, serviceAccount, port and portIsFreeOnNodes" }
 
 function refuse(why) { print why; refused = 1 }
 
-$1 == "field" && $2 !~ /^"(apiVersion|kind|data|immutable|metadata(\.(name|namespace|labels|annotations))?)"$/ {
+$1 == "field" && $2 !~ /^"(apiVersion|kind|data|immutable|metadata(\.(name|namespace|labels|annotations|creationTimestamp))?)"$/ {
 	refuse("the settings have " $2 " outside of data: indent it below data, which takes " keys)
 }
 

@@ -147,6 +147,9 @@ func TestSwapReadsManifestsAsKubectlDoes(t *testing.T) {
 			command: swapByFilter, refused: "would drop DaemonSet/local",
 			input: driver + "---\n" + strings.Replace(driver, "{name: controller}", "{name: local, annotations: {config.kubernetes.io/local-config: 'true'}}", 1),
 		},
+		"a second run": {
+			command: swapByFilter + " | deploy/helm/post-render.sh my-driver/settings.yaml", input: driver, refused: "already swapped",
+		},
 		"no workload": {command: swapByFilter, input: oddObjects, refused: "no Deployment, StatefulSet or DaemonSet"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -179,6 +182,10 @@ const hooks = `---
 {apiVersion: batch/v1, kind: Job, metadata: {name: check, labels: {id: after}, annotations: {helm.sh/hook: post-install}}}
 ---
 {apiVersion: batch/v1, kind: Job, metadata: {generateName: migrate-, labels: {id: unnamed}, annotations: {helm.sh/hook: pre-upgrade}}}
+---
+{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: pull, labels: {id: first}, annotations: {a: '{"}', helm.sh/hook: pre-install}}}
+---
+{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: pull, labels: {id: later}, annotations: {helm.sh/hook: pre-upgrade}}}
 `
 
 func TestSwapLeavesHooksAlone(t *testing.T) {
@@ -200,10 +207,27 @@ func TestSwapLeavesHooksAlone(t *testing.T) {
 			t.Parallel()
 			output := prepareSwap(t, w, command, driver+hooks).Run(command)
 			wantOutput(t, output, swappedImage)
-			if diff := cmp.Diff(labeled(hooks), labeled(output)); diff != "" || len(labeled(hooks)) != 5 {
+			if diff := cmp.Diff(labeled(hooks), labeled(output)); diff != "" || len(labeled(hooks)) != 7 {
 				t.Errorf("objects (-want +got):\n%s", diff)
 			}
 		})
+	}
+}
+
+// A webhook that is applied before its workload could refuse that workload.
+func TestSwapKeepsTheOrder(t *testing.T) {
+	t.Parallel()
+	object := func(apiVersion, kind string) string {
+		return "\n---\n{apiVersion: " + apiVersion + ", kind: " + kind + ", metadata: {name: a}}\n---\n"
+	}
+	manifests := object("apps/v1", "StatefulSet") + object("v1", "Namespace") +
+		string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml"))) +
+		object("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+
+	output := prepareSwap(t, newWorld(t), swapByFilter, manifests).Run(swapByFilter + " | sed -n 's/^kind: //p'")
+	want := []string{"StatefulSet", "Namespace", "Role", "RoleBinding", "DaemonSet", "ValidatingWebhookConfiguration"}
+	if diff := cmp.Diff(want, strings.Fields(output)); diff != "" {
+		t.Errorf("kinds (-want +got):\n%s", diff)
 	}
 }
 
