@@ -184,6 +184,7 @@ func withLogin(t *testing.T, script, command string, respond http.HandlerFunc) (
 
 func TestCredentialPluginCannotHoldUpACommand(t *testing.T) {
 	t.Parallel()
+	const startsOfKubectl = 5
 	const credential = `echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential", "status": {"token": "t"}}'`
 	for _, command := range append([]string{"undelete -n a a --restart"}, readingCommands...) {
 		t.Run(command+"/it hangs", func(t *testing.T) {
@@ -196,9 +197,17 @@ func TestCredentialPluginCannotHoldUpACommand(t *testing.T) {
 		})
 		t.Run(command+"/it fails", func(t *testing.T) {
 			t.Parallel()
-			const startsOfKubectl = 5
 			output, starts := withLogin(t, "exit 7", command, http.NotFound)
 			if starts > startsOfKubectl || !strings.Contains(output, "exit code 7") {
+				t.Errorf("after %d starts, the command says: %s", starts, output)
+			}
+		})
+		t.Run(command+"/its session is revoked", func(t *testing.T) {
+			t.Parallel()
+			output, starts := withLogin(t, `[ $(wc -c <"$0") = 1 ] && `+credential, command, func(w http.ResponseWriter, _ *http.Request) {
+				w.WriteHeader(http.StatusUnauthorized)
+			})
+			if starts > startsOfKubectl || !strings.Contains(output, "provide credentials") {
 				t.Errorf("after %d starts, the command says: %s", starts, output)
 			}
 		})

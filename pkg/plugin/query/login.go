@@ -2,13 +2,16 @@ package query
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // This file keeps a credential plugin from holding up a command. client-go runs such a plugin without a
-// context, and starts it again for each request if it fails.
+// context, and starts it again for each request if it fails, or if the API server refuses its credentials.
 
 const (
 	// loginAttempts is how often a failing plugin is started in a row.
@@ -19,14 +22,24 @@ const (
 
 // login lets one request at a time get its credentials.
 type login struct {
-	// turn has an element while a request is between around and after. That request owns the other fields.
+	// renewals limits how often a refusal by the API server starts the plugin.
+	renewals *rate.Limiter
+
+	// turn has an element while a request is between around and after. That request owns the fields below.
 	turn     chan struct{}
 	failures int
 	failedAt time.Time
 	err      error
 }
 
-func newLogin() *login { return &login{turn: make(chan struct{}, 1)} }
+func newLogin() *login {
+	return &login{renewals: rate.NewLimiter(rate.Every(loginPause), loginAttempts), turn: make(chan struct{}, 1)}
+}
+
+// refusalError carries a response with the status 401 past client-go's authentication, which would start the plugin.
+type refusalError struct{ response *http.Response }
+
+func (e refusalError) Error() string { return e.response.Status }
 
 // loggedInKey is the key of the function with which after ends the turn of a request.
 type loggedInKey struct{}
@@ -75,15 +88,22 @@ func (l *login) send(next http.RoundTripper, request *http.Request) (*http.Respo
 		l.failures, l.failedAt, l.err = l.failures+1, time.Now(), err
 		<-l.turn
 	})
+	if refusal, ok := errors.AsType[refusalError](err); ok {
+		return refusal.response, nil
+	}
 	return response, err
 }
 
 // after wraps the inside of client-go's authentication. It must be used together with around.
-func (*login) after(next http.RoundTripper) http.RoundTripper {
+func (l *login) after(next http.RoundTripper) http.RoundTripper {
 	return &wrapper{next: next, send: func(request *http.Request) (*http.Response, error) {
 		if loggedIn, ok := request.Context().Value(loggedInKey{}).(func()); ok {
 			loggedIn()
 		}
-		return next.RoundTrip(request)
+		response, err := next.RoundTrip(request)
+		if err == nil && response.StatusCode == http.StatusUnauthorized && !l.renewals.Allow() {
+			return nil, refusalError{response}
+		}
+		return response, err
 	}}
 }
