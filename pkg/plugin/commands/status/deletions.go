@@ -93,9 +93,11 @@ func (d *driver) volumeFacts(
 		RetryMax:     opts.Work.RetryMax,
 		UnseenDelay:  d.describeUnreadableDelay(pv),
 		KeepsWorking: d.onDemand.KeepsWorking(pv),
-		Namespaces:   d.onDemand.Namespaces,
 		Serving:      d.serving(),
 		ClassUnknown: d.ClassesErr != nil,
+	}
+	if d.showsNamespace(facts.Volume.Claim.Namespace) { // Any other namespace isn't read, and would seem to be gone.
+		facts.Namespaces = d.onDemand.Namespaces
 	}
 
 	// Finding the sidecar that deletes the volume can take a list of the nodes. A volume that waits
