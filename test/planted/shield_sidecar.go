@@ -24,6 +24,10 @@ var shieldSidecarFaults = []coreFault{
 		"AppliedTo(pv)) && !p.reader.OnOtherNode(pv)", "AppliedTo(pv)) && ($ON || !p.reader.OnOtherNode(pv))",
 	},
 	{"StaleShieldStays", window("StaleShieldGoes"), shielding, "shield.IsStale(pv)", unmet},
+	{
+		"ShieldDuringDeletion", only(deleter, "TestShieldWaitsForARunningDeletion"), deleter + "/sync.go",
+		"defer c.protector.EndDeletion(pv)", "$ANCHOR; if $ON { c.protector.EndDeletion(pv) }",
+	},
 	{"DeletedUnderShield", window("SecondShieldGoes"), deleter + "/delete.go", "shield.Has(livePV)", unmet},
 
 	// The proof for a volume whose deletion may have begun.

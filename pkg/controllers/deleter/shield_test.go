@@ -419,6 +419,20 @@ func TestDeletionWaitsForAShieldOnItsWay(t *testing.T) {
 	})
 }
 
+// The driver may read the annotation at any time during the call.
+func TestShieldWaitsForARunningDeletion(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.answer = func(string) error { time.Sleep(time.Minute); return errors.New("not now") }
+		w.add(released("pv").Class("c").Obj())
+		w.start()
+		w.wantCalls(1)
+		w.playDelay("24h")
+		w.wantCover("pv", uncovered)
+		w.pass(time.Minute)
+		w.wantCover("pv", onlyShield)
+	})
+}
+
 // A rollback is most likely when the storage system hangs.
 func TestShieldDoesNotWaitForTheDriver(t *testing.T) {
 	inWorld(t, func(w *world) {

@@ -76,6 +76,7 @@ func (c *Controller) attempt(ctx context.Context, pv *corev1.PersistentVolume) l
 	if !c.protector.BeginDeletion(pv) {
 		return loop.RequeueAfter(pollInterval)
 	}
+	defer c.protector.EndDeletion(pv)
 	return c.readAndAct(ctx, pv, cached)
 }
 

@@ -3,6 +3,7 @@ package protector
 import (
 	"context"
 	"errors"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -27,9 +28,17 @@ func (p *Protector) hasStaleShield(pv *corev1.PersistentVolume) bool {
 	return shield.IsStale(pv) && !p.reader.OnOtherNode(pv)
 }
 
+// errDeleting postpones the shield, because the driver may read the annotation during DeleteVolume.
+var errDeleting = errors.New("an attempt to delete the volume is running")
+
 // addShield writes the shield, the finalizer and the annotations in one request.
 func (p *Protector) addShield(ctx context.Context, pv *corev1.PersistentVolume, missing annotations) (loop.Result, error) {
-	pvState := p.states.update(pv.UID, pv.Name, func(s *state) { s.isShielding = s.shieldedVersion != pv.ResourceVersion })
+	pvState := p.states.update(pv.UID, pv.Name, func(s *state) {
+		s.isShielding = !s.isDeleting && s.shieldedVersion != pv.ResourceVersion
+	})
+	if pvState.isDeleting {
+		return loop.RequeueAfter(time.Second), errDeleting
+	}
 	if !pvState.isShielding { // The cache doesn't show the last write yet.
 		return loop.Done(), nil
 	}
@@ -46,10 +55,18 @@ func (p *Protector) addShield(ctx context.Context, pv *corev1.PersistentVolume, 
 	return next, err
 }
 
-// BeginDeletion withholds the proof from any later shield of pv. It returns false while a shield is being
-// written, because that could arrive after the deleter has read the PV.
+// BeginDeletion keeps the shield off pv until EndDeletion, and withholds the proof from any later one. It
+// returns false while a shield is being written, because that could arrive after the deleter has read the PV.
 func (p *Protector) BeginDeletion(pv *corev1.PersistentVolume) bool {
-	return !p.states.update(pv.UID, pv.Name, func(s *state) { s.intactFor = "" }).isShielding
+	return p.states.update(pv.UID, pv.Name, func(s *state) {
+		s.intactFor = ""
+		s.isDeleting = !s.isShielding
+	}).isDeleting
+}
+
+// EndDeletion must follow each BeginDeletion that has returned true.
+func (p *Protector) EndDeletion(pv *corev1.PersistentVolume) {
+	p.states.update(pv.UID, pv.Name, func(s *state) { s.isDeleting = false })
 }
 
 // isRefusal reports whether RBAC or an admission policy has rejected or undone a write.

@@ -28,6 +28,8 @@ type state struct {
 	// which it was last added.
 	isShielding     bool
 	shieldedVersion string
+	// isDeleting is set between BeginDeletion and EndDeletion, and never together with isShielding.
+	isDeleting bool
 
 	// finalizerDenied is set while the sidecar lacks the permission to change the PV.
 	finalizerDenied bool
