@@ -217,12 +217,12 @@ func TestSwapLeavesHooksAlone(t *testing.T) {
 // A webhook that is applied before its workload could refuse that workload.
 func TestSwapKeepsTheOrder(t *testing.T) {
 	t.Parallel()
-	object := func(apiVersion, kind string) string {
-		return "\n---\n{apiVersion: " + apiVersion + ", kind: " + kind + ", metadata: {name: a}}\n---\n"
-	}
-	manifests := object("apps/v1", "StatefulSet") + object("v1", "Namespace") +
-		string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml"))) +
-		object("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
+	const (
+		before = "---\n{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: a}, spec: {template: {spec: {containers: [{name: a, image: a}]}}}}\n" +
+			"---\n{apiVersion: v1, kind: Namespace, metadata: {name: a}}\n---\n"
+		after = "---\n{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingWebhookConfiguration, metadata: {name: a}}\n"
+	)
+	manifests := before + string(must[[]byte](t)(os.ReadFile("testdata/swap/by-image.yaml"))) + after
 
 	output := prepareSwap(t, newWorld(t), swapByFilter, manifests).Run(swapByFilter + " | sed -n 's/^kind: //p'")
 	want := []string{"StatefulSet", "Namespace", "Role", "RoleBinding", "DaemonSet", "ValidatingWebhookConfiguration"}
