@@ -339,11 +339,14 @@ func TestLateDeletionBehindTheLabelFilter(t *testing.T) {
 	var checks, unselected atomic.Int32
 	s.Kubeconfig = interceptAPI(t, s.Kubeconfig, func(_ http.ResponseWriter, r *http.Request) bool {
 		switch query := r.URL.Query(); {
-		case r.Method != http.MethodGet, path.Base(r.URL.Path) != "persistentvolumes", query.Has("fieldSelector"):
+		case r.Method != http.MethodGet, path.Base(r.URL.Path) != "persistentvolumes":
+		case query.Has("fieldSelector"):
+			// Each check asks for the current version. It needs no watch if another test's PV has brought the cache there.
+			if query.Get("limit") == "1" {
+				checks.Add(1)
+			}
 		case !query.Has("labelSelector"):
 			unselected.Add(1)
-		case query.Get("timeoutSeconds") == "1":
-			checks.Add(1)
 		}
 		return false
 	})
@@ -352,6 +355,7 @@ func TestLateDeletionBehindTheLabelFilter(t *testing.T) {
 	s.startWith(o)
 	data := s.fillOn(s.a, "data", s.defaultClass())
 	s.release(data.pv)
+	checks.Store(0)
 
 	changes := 0
 	await.Eventually(t, "the volume is deleted", func(context.Context) (bool, error) {
