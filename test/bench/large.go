@@ -45,11 +45,6 @@ func fillCentral(ctx context.Context, w *world, size int) error {
 	return w.addSnapshots(ctx, size*2/5)
 }
 
-func fillDirectories(ctx context.Context, w *world, size int) error {
-	w.directories = true
-	return fillCentral(ctx, w, size)
-}
-
 // fleetNodes is the size of a node deployment. It doesn't follow the number of volumes, so that a
 // difference between two sizes is that of the volumes alone.
 const fleetNodes = 5000

@@ -33,6 +33,7 @@ func main() {
 	flag.IntVar(&b.each, "n", 200, "number of claims to create in the other sweeps")
 	flag.Var(&b.waits, "waits", "`scenarios` to play instead of the sweeps: all, or some of these, with their numbers of claims or volumes:"+scenarios.help())
 	flag.Func("scale", "with -waits, `factors` for the numbers of claims and volumes; each scenario is played with each (default 1)", b.setScales)
+	flag.Func("objects", "make the existing volumes realistic, like those of a `kind` of driver: "+objectKinds(), b.setObjects)
 	flag.DurationVar(&b.outage, "outage", 3*time.Minute, "with -waits, how long an outage of the storage system lasts")
 	flag.DurationVar(&b.rtt, "rtt", 0, "round-trip time to add between the program and the API server")
 	b.claims, b.nodes, b.foreign = sizes{100, 300, 1000}, sizes{1, 500, 1000, 2000}, sizes{0, 5000, 10_000, 20_000}
@@ -104,7 +105,7 @@ func (b *bench) run(ctx context.Context) error {
 		return err
 	}
 
-	r := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), RTT: milliseconds(b.rtt), Rows: rows}
+	r := report{Machine: thisMachine(), Arguments: strings.Fields(b.args), Objects: b.objects, RTT: milliseconds(b.rtt), Rows: rows}
 	_, r.Other = filepath.Split(b.against)
 	file := filepath.Join(b.out, "load")
 	fmt.Printf("%s, round-trip time %s. The results are also in %s.json and %[3]s.svg.\n", r.Machine, b.rtt, file)

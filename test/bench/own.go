@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"strconv"
 	"time"
 
@@ -117,7 +116,11 @@ func (w *world) copyOwn(i int) []cluster.Stored {
 	node := i % w.nodes
 	claim, pv := w.firstOwn.claim.DeepCopy(), w.firstOwn.pv.DeepCopy()
 	claim.Namespace = "team-" + strconv.Itoa(i%ownNamespaces)
-	copies := []cluster.Stored{claimKind.copyAs(claim, ownPrefix+strconv.Itoa(i))}
+	name := ownPrefix + strconv.Itoa(i)
+	if w.objects != "" {
+		name = makeRealistic(claim, i)
+	}
+	copies := []cluster.Stored{claimKind.copyAs(claim, name)}
 	claim.Spec.VolumeName = pvNameOf(claim)
 	claim.Annotations[wellknown.AnnSelectedNode] = nodeName(node)
 
@@ -130,9 +133,8 @@ func (w *world) copyOwn(i int) []cluster.Stored {
 		csi.VolumeAttributes[wellknown.AttributeIdentity] += strconv.Itoa(node)
 	}
 	moveLabels(pv, nodeName(node))
-	if w.directories {
-		csi.VolumeHandle = "nas.example.com#export#" + pv.Name + "##"
-		maps.Copy(csi.VolumeAttributes, map[string]string{"server": "nas.example.com", "share": "/export", "subdir": pv.Name})
+	if w.objects != "" {
+		w.giveRealisticStorage(pv, claim, i)
 	}
 
 	if w.released {

@@ -63,6 +63,7 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 		return nil, err
 	}
 	p := &proxy{kubeconfig: kubeconfig, counts: map[operation]*traffic{}}
+	upstreams := &upstreams{tls: upstreamTLS}
 	forward := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(target)
@@ -73,14 +74,16 @@ func startProxy(ctx context.Context, upstream *rest.Config, kubeconfig string, r
 			r.Body = counted{ReadCloser: r.Body, n: &t.received}
 			return nil
 		},
-		Transport:     &http.Transport{TLSClientConfig: upstreamTLS, ForceAttemptHTTP2: true, DisableCompression: true},
+		Transport:     upstreams,
 		FlushInterval: -1,
 		ErrorLog:      log.New(io.Discard, "", 0), // ignore errors of watches that are open when the program ends
 	}
 	p.server = &http.Server{
 		Handler: p.withOutage(ctx, forward), ReadHeaderTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0),
-		TLSConfig: &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12},
-		HTTP2:     &http.HTTP2Config{MaxConcurrentStreams: streams},
+		TLSConfig:   &tls.Config{Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12},
+		HTTP2:       &http.HTTP2Config{MaxConcurrentStreams: streams},
+		ConnContext: upstreams.open,
+		ConnState:   upstreams.closeWithClient,
 	}
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {

@@ -14,11 +14,12 @@ import (
 
 // report is the JSON output.
 type report struct {
-	Machine   string   `json:"machine"` // Figures are comparable only on the same machine.
-	Arguments []string `json:"arguments"`
-	RTT       float64  `json:"rttMilliseconds,omitempty"`
-	Other     string   `json:"other,omitempty"` // the name of the file of -against
-	Rows      []row    `json:"rows"`
+	Machine   string     `json:"machine"` // Figures are comparable only on the same machine.
+	Arguments []string   `json:"arguments"`
+	Objects   objectKind `json:"objects,omitempty"`
+	RTT       float64    `json:"rttMilliseconds,omitempty"`
+	Other     string     `json:"other,omitempty"` // the name of the file of -against
+	Rows      []row      `json:"rows"`
 }
 
 func thisMachine() string {

@@ -71,7 +71,6 @@ var scenarios = selection{
 		name: "large-node", size: 50_000, large: &largeCluster{fill: fillFleet, phases: allPhases}, axis: "volumes, with a sidecar on each node",
 		situation: "The same for one instance of a node deployment. The volumes are spread over up to 5,000 nodes.",
 	},
-	{name: "large-nfs", size: 50_000, large: &largeCluster{fill: fillDirectories, phases: allPhases}, situation: "The same as large, with a directory for each volume."},
 	{name: "large-pending", size: 10_000, large: &largeCluster{fill: fillPending, phases: allPhases}, situation: "The same phases, beside claims whose calls fail."},
 	{
 		name: "large-node-released", size: 20_000, large: &largeCluster{fill: fillFleetReleased, phases: allPhases},

@@ -26,6 +26,7 @@ type bench struct {
 	idle                   time.Duration // how long to measure the idle program
 	rtt                    time.Duration // added between the program and the API server
 	outage                 time.Duration // of the storage system, in the scenarios that have one
+	objects                objectKind    // what the existing volumes imitate
 	waits                  selection
 	scales                 []float64 // for the sizes of waits
 	log                    io.Writer // progress messages

@@ -38,9 +38,9 @@ type world struct {
 	nodes, foreign int  // number of objects
 	own            int  // volumes of the driver, bound to their claims
 	firstOwn       ownVolume
-	zones          int  // number of topology segments; zero gives each node its own
-	directories    bool // each own volume has a directory, as with NFS
-	released       bool // the claims of the own volumes have been deleted
+	zones          int        // number of topology segments; zero gives each node its own
+	objects        objectKind // what the own volumes imitate
+	released       bool       // the claims of the own volumes have been deleted
 
 	// startProgram starts the measured program beside the driver of the first node.
 	startProgram func(socket string) (*instance, error)
@@ -57,7 +57,7 @@ func (b *bench) startWorld(ctx context.Context, options cluster.Options) (*world
 		c.Stop()
 		return nil, err
 	}
-	w := &world{cluster: c, proxy: counter}
+	w := &world{cluster: c, proxy: counter, objects: b.objects}
 	w.startProgram = func(socket string) (*instance, error) { return b.startInstance(b.binary, w, socket, nodeName(0)) }
 	if err := w.createClasses(ctx); err != nil {
 		w.stop()
