@@ -2,11 +2,14 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
+	"strings"
+	"time"
 	"unique"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/deletions"
 	"github.com/csi-sidecars/external-provisioner/pkg/volume/directory"
@@ -16,25 +19,45 @@ import (
 // is Bound and isn't being deleted. Only the fields that differ from volume to volume are kept
 // separately. The others are in a template that similar volumes share.
 type boundPV struct {
-	name            string
-	uid             string
-	resourceVersion string
-	handle          string
-	claimName       string
-	claimUID        string
-	claimNamespace  unique.Handle[string]
-	created         metav1.Time
+	compact
+	created seconds
 	// boundAt is the status.lastPhaseTransitionTime of the PersistentVolume.
-	boundAt metav1.Time
-
-	// path is the volume's directory on a file server, if any. It is kept separately so that the
-	// index of paths doesn't have to decode the template.
-	path string
+	boundAt seconds
 
 	// template is the rest of the PersistentVolume, encoded in protobuf. Equal templates are stored
 	// only once. Even a template that isn't shared is smaller than the decoded structs.
 	template unique.Handle[string]
+	// affinity is the node affinity in the same form, or zero if there is none. As part of the
+	// template, it would multiply the number of templates by the number of nodes.
+	affinity unique.Handle[string]
 }
+
+// These are the packed fields of a boundPV.
+const (
+	boundHandle = firstOwnField + iota
+	boundClaimNamespace
+	boundClaimName
+	boundClaimUID
+	// The volume attribute that names the directory is packed too, and is empty in the template.
+	boundAttributeKey
+	boundAttributeValue
+	// boundPathStart is the part of the directory's path that comes before that value.
+	boundPathStart
+)
+
+func (b *boundPV) handle() string         { return b.fields.field(boundHandle) }
+func (b *boundPV) claimNamespace() string { return b.fields.field(boundClaimNamespace) }
+func (b *boundPV) claimName() string      { return b.fields.field(boundClaimName) }
+func (b *boundPV) claimUID() string       { return b.fields.field(boundClaimUID) }
+
+// path is the volume's directory on a file server, if any. It is kept separately so that the index of
+// paths doesn't have to decode the template.
+func (b *boundPV) path() string {
+	return b.fields.field(boundPathStart) + asPathEnd(b.fields.field(boundAttributeValue))
+}
+
+// asPathEnd returns how the value of an attribute appears at the end of a path.
+func asPathEnd(value string) string { return strings.Trim(value, "/") }
 
 // isSimplyInUse reports whether a CSI volume can be stored as a boundPV.
 func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
@@ -47,27 +70,29 @@ func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
 func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
 	path := directory.OfPV(pv).Path
 	claim := take(&pv.Spec.ClaimRef)
-	compact := &boundPV{
-		name:            take(&pv.Name),
-		uid:             string(take(&pv.UID)),
-		resourceVersion: take(&pv.ResourceVersion),
-		handle:          take(&pv.Spec.CSI.VolumeHandle),
-		path:            path,
-		claimNamespace:  unique.Make(claim.Namespace),
-		claimName:       claim.Name,
-		claimUID:        string(claim.UID),
-		created:         take(&pv.CreationTimestamp),
+	key, value := takeDirectoryAttribute(pv.Spec.CSI.VolumeAttributes, path)
+	pathStart := strings.TrimSuffix(path, asPathEnd(value))
+	bound := &boundPV{
+		compact: newCompact(pv, pv.Name,
+			take(&pv.Spec.CSI.VolumeHandle), claim.Namespace, claim.Name, string(claim.UID), key, value, pathStart),
+		created: secondsOf(take(&pv.CreationTimestamp)),
+		boundAt: secondsOf(ptr.Deref(take(&pv.Status.LastPhaseTransitionTime), metav1.Time{})),
 	}
-	if !pv.Status.LastPhaseTransitionTime.IsZero() {
-		compact.boundAt = *take(&pv.Status.LastPhaseTransitionTime)
-	}
+	pv.Name = ""
+	pv.UID = ""
+	pv.ResourceVersion = ""
 
-	rest, err := pv.Marshal()
-	if err != nil {
-		return nil, fmt.Errorf("encode PersistentVolume %q for the cache: %w", compact.name, err)
+	var err error
+	if affinity := take(&pv.Spec.NodeAffinity); affinity != nil {
+		bound.affinity, err = encodeShared(affinity)
 	}
-	compact.template = unique.Make(string(rest))
-	return compact, nil
+	if err == nil {
+		bound.template, err = encodeShared(pv)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("encode PersistentVolume %q for the cache: %w", bound.pvName(), err)
+	}
+	return bound, nil
 }
 
 // take returns the value of a field, and clears the field.
@@ -76,41 +101,71 @@ func take[T any](field *T) (value T) {
 	return value
 }
 
-// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
-func (b *boundPV) GetObjectMeta() metav1.Object {
-	return &metav1.ObjectMeta{Name: b.name, UID: types.UID(b.uid), ResourceVersion: b.resourceVersion}
+// takeDirectoryAttribute returns the attribute whose value ends the path, such as subDir, and empties
+// that value. It would give each volume a template of its own. key is empty if there is none.
+//
+// Of several, it takes the longest value, and then the last key. A choice that followed the order of
+// the map would keep a new list from reusing the cached entry.
+func takeDirectoryAttribute(attributes map[string]string, path string) (key, value string) {
+	if path == "" {
+		return "", ""
+	}
+	for k, v := range attributes {
+		winsTie := len(v) == len(value) && k > key
+		if (len(v) > len(value) || winsTie) && strings.HasSuffix(path, asPathEnd(v)) {
+			key = k
+			value = v
+		}
+	}
+	if key != "" {
+		attributes[key] = ""
+	}
+	return key, value
 }
 
 // pv converts b back to a PersistentVolume, which shares its maps, slices and node affinity with
 // other volumes.
 func (b *boundPV) pv() *corev1.PersistentVolume {
-	pv := *decodedTemplates.get(b.template, b.decodeTemplate)
-	pv.Name = b.name
-	pv.UID = types.UID(b.uid)
-	pv.ResourceVersion = b.resourceVersion
-	pv.CreationTimestamp = b.created
-
-	pv.Spec.ClaimRef = claimRef(b.claimNamespace.Value(), b.claimName, b.claimUID)
-	pv.Spec.CSI = new(*pv.Spec.CSI) // Copy the struct, because the decoded template is shared.
-	pv.Spec.CSI.VolumeHandle = b.handle
-	if !b.boundAt.IsZero() {
-		pv.Status.LastPhaseTransitionTime = new(b.boundAt)
+	pv := *decodeShared(decodedTemplates, b.template)
+	pv.Name = b.pvName()
+	pv.UID = b.uid()
+	pv.ResourceVersion = b.resourceVersion()
+	pv.CreationTimestamp = b.created.time()
+	pv.Spec.ClaimRef = claimRef(b.claimNamespace(), b.claimName(), b.claimUID())
+	if boundAt := b.boundAt.time(); !boundAt.IsZero() {
+		pv.Status.LastPhaseTransitionTime = &boundAt
 	}
+	if b.affinity != (unique.Handle[string]{}) {
+		pv.Spec.NodeAffinity = decodeShared(decodedAffinities, b.affinity)
+	}
+
+	// The source and its attributes are copied before they are changed, because the template is shared.
+	source := *pv.Spec.CSI
+	source.VolumeHandle = b.handle()
+	if key := b.fields.field(boundAttributeKey); key != "" {
+		source.VolumeAttributes = maps.Clone(source.VolumeAttributes)
+		source.VolumeAttributes[key] = b.fields.field(boundAttributeValue)
+	}
+	pv.Spec.CSI = &source
 	return &pv
 }
 
-func (b *boundPV) decodeTemplate() *corev1.PersistentVolume {
-	var pv corev1.PersistentVolume
-	if err := pv.Unmarshal([]byte(b.template.Value())); err != nil {
-		panic(err) // Only newBoundPV writes templates.
+// seconds is a time with the precision that the API has, in a third of the space of a metav1.Time.
+type seconds int64
+
+func secondsOf(t metav1.Time) seconds { return seconds(t.Unix()) }
+
+func (s seconds) time() metav1.Time {
+	if t := time.Unix(int64(s), 0); !t.IsZero() {
+		return metav1.Time{Time: t}
 	}
-	return &pv
+	return metav1.Time{} // This has no time zone, as in a decoded object.
 }
 
-// decodedTemplateBytes is the approximate size of the structs and maps of a decoded template.
-const decodedTemplateBytes = 2 << 10
-
-// decodedTemplates keeps a few hundred recent templates in decoded form, so that reading many
-// similar volumes decodes their template only once. Like the templates, it is global to the process.
-var decodedTemplates = newInterner[unique.Handle[string], *corev1.PersistentVolume](
-	func(template unique.Handle[string]) int { return len(template.Value()) + decodedTemplateBytes })
+// These keep recent templates and affinities in decoded form, so that reading many similar volumes
+// decodes each only once. Like the encoded forms, they are global to the process. The numbers are the
+// approximate sizes of their structs and maps.
+var (
+	decodedTemplates  = newDecodedMessages[*corev1.PersistentVolume](2048)
+	decodedAffinities = newDecodedMessages[*corev1.VolumeNodeAffinity](256)
+)

@@ -78,14 +78,13 @@ type Cache struct {
 	// number of objects grows with the number of volumes.
 	reader *listReader
 
-	// startsWithPlainList means that the cache has yet to try a plain list (an ordinary LIST
-	// request) in place of a streaming list. This field and firstList need no lock, because only
-	// client-go's reflector uses them, one call at a time.
-	startsWithPlainList bool
-	// firstList holds the result of tryPlainList until listAll takes it.
-	firstList runtime.Object
-	// consistentUnless, if not nil, makes tryPlainList ask for a consistent list. Closing the
-	// channel cancels that request.
+	// prefersPlainLists means that the cache tries a plain list (an ordinary LIST request) in place
+	// of each streaming list. This field and readyList need no lock, because only client-go's
+	// reflector uses them, one call at a time.
+	prefersPlainLists bool
+	// readyList holds the result of tryPlainList until listAll takes it.
+	readyList runtime.Object
+	// consistentUnless, if not nil, cancels tryPlainList when it is closed before the first list ends.
 	consistentUnless <-chan struct{}
 	// cannotStream is closed by noteCannotStream when the reflector first falls back to a plain list.
 	cannotStream     <-chan struct{}
@@ -320,8 +319,8 @@ func (h *eventHandler) OnDelete(obj any) {
 
 // identity returns the UID of an object, or "" if it has none.
 func identity(obj any) types.UID {
-	if short, ok := obj.(*shortClaim); ok {
-		return types.UID(short.uid) // GetObjectMeta would allocate.
+	if form, ok := obj.(compactForm); ok {
+		return form.common().uid() // GetObjectMeta would allocate.
 	}
 	object, err := meta.Accessor(obj)
 	if err != nil {

@@ -41,6 +41,8 @@ type ClientConfig struct {
 	// Pings detect a connection that has gone silent. They don't apply to a rest.Config that has its
 	// own Transport.
 	Pings Pings
+	// HeapLimit is the value of GOMEMLIMIT, or zero. Under a small one, the connections get small buffers.
+	HeapLimit int64
 	// NoStreamingLists is copied to Clients.NoStreamingLists.
 	NoStreamingLists bool
 	// AroundLogin, if set, wraps the transport outside client-go's authentication, whereas the
@@ -218,7 +220,7 @@ func newHTTPClient(cfg *rest.Config, settings ClientConfig, batcher *readbatch.B
 	if c.Transport == nil {
 		// This wrapper must be the innermost, because another one can hide the transport. The transport
 		// isn't shared with other clients in this process, because it gets a dialer of its own below.
-		c.WrapTransport = transport.Wrappers(settings.Pings.configure, c.WrapTransport)
+		c.WrapTransport = transport.Wrappers(settings.configureHTTP2, c.WrapTransport)
 	}
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return &interceptor{next: next, send: adaptWatches} })
 	if c.Dial == nil {

@@ -2,60 +2,45 @@ package cluster
 
 import (
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 )
 
 // foreignPV is the compact form in which the cache stores a PersistentVolume of another driver. It
 // keeps little more than is needed to show that the name is taken, and by which claim.
-type foreignPV struct {
-	name            string
-	uid             string
-	resourceVersion string
-	phase           string
-	driver          string
+type foreignPV struct{ compact }
 
-	claimNamespace string
-	claimName      string
-	claimUID       string
-}
+// These are the packed fields of a foreignPV.
+const (
+	foreignPhase = firstOwnField + iota
+	foreignDriver
+	foreignClaimNamespace
+	foreignClaimName
+	foreignClaimUID
+	firstFieldAfterForeign
+)
 
-func (t *trimmer) foreignPV(pv *corev1.PersistentVolume) *foreignPV {
-	f := &foreignPV{
-		name:            pv.Name,
-		uid:             string(pv.UID),
-		resourceVersion: pv.ResourceVersion,
-		phase:           t.shared(string(pv.Status.Phase)),
-	}
-	if pv.Spec.CSI != nil {
-		f.driver = t.shared(pv.Spec.CSI.Driver)
-	}
-	if ref := pv.Spec.ClaimRef; ref != nil {
-		f.claimNamespace = t.shared(ref.Namespace)
-		f.claimName = ref.Name
-		f.claimUID = sharedSuffix(string(ref.UID), pv.Name)
-	}
-	return f
-}
-
-// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
-func (f *foreignPV) GetObjectMeta() metav1.Object {
-	return &metav1.ObjectMeta{Name: f.name, UID: types.UID(f.uid), ResourceVersion: f.resourceVersion}
+// newForeignPV converts pv. The first of moreFields gets the index firstFieldAfterForeign.
+func newForeignPV(pv *corev1.PersistentVolume, moreFields ...string) foreignPV {
+	driver := ptr.Deref(pv.Spec.CSI, corev1.CSIPersistentVolumeSource{}).Driver
+	claim := ptr.Deref(pv.Spec.ClaimRef, corev1.ObjectReference{})
+	fields := []string{string(pv.Status.Phase), driver, claim.Namespace, claim.Name, string(claim.UID)}
+	return foreignPV{newCompact(pv, pv.Name, append(fields, moreFields...)...)}
 }
 
 // pv returns f as a PersistentVolume.
 func (f *foreignPV) pv() *corev1.PersistentVolume {
+	field := f.fields.field
 	pv := &corev1.PersistentVolume{
-		Name:            f.name,
-		UID:             types.UID(f.uid),
-		ResourceVersion: f.resourceVersion,
-		Status:          corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(f.phase)},
+		Name:            f.pvName(),
+		UID:             f.uid(),
+		ResourceVersion: f.resourceVersion(),
+		Status:          corev1.PersistentVolumeStatus{Phase: corev1.PersistentVolumePhase(field(foreignPhase))},
 	}
-	if f.driver != "" {
-		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: f.driver}
+	if driver := field(foreignDriver); driver != "" {
+		pv.Spec.CSI = &corev1.CSIPersistentVolumeSource{Driver: driver}
 	}
-	if f.claimName != "" {
-		pv.Spec.ClaimRef = claimRef(f.claimNamespace, f.claimName, f.claimUID)
+	if name := field(foreignClaimName); name != "" {
+		pv.Spec.ClaimRef = claimRef(field(foreignClaimNamespace), name, field(foreignClaimUID))
 	}
 	return pv
 }

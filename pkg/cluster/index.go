@@ -90,7 +90,7 @@ var claimsByVolumeName = index{"volume", requestedVolume}
 
 // pvsByHandle returns the index for InformersConfig.Handle.
 func pvsByHandle(handleOf func(*corev1.PersistentVolume) string) index {
-	return pvIndex("handle", handleOf, func(b *boundPV) string { return b.handle })
+	return pvIndex("handle", handleOf, (*boundPV).handle)
 }
 
 // pvsByPath indexes volumes by the path of their directory on a file server, which several volumes
@@ -100,9 +100,9 @@ var pvsByPath = index{"path", func(obj any) string {
 	case *corev1.PersistentVolume:
 		return directory.OfPV(pv).Path
 	case *boundPV:
-		return pv.path
+		return pv.path()
 	case *staticNFSPV:
-		return pv.path
+		return pv.path()
 	}
 	return ""
 }}
@@ -125,7 +125,7 @@ var pvsByClaimName = pvIndex("claimName",
 		}
 		return pv.Spec.ClaimRef.Namespace + "/" + pv.Spec.ClaimRef.Name
 	},
-	func(b *boundPV) string { return b.claimNamespace.Value() + "/" + b.claimName })
+	func(b *boundPV) string { return b.claimNamespace() + "/" + b.claimName() })
 
 // pvIndex returns an index of this driver's PersistentVolumes, which are stored either whole or as a
 // boundPV. It takes a function for each form, so that neither can be overlooked.
@@ -143,7 +143,7 @@ func pvIndex(name string, ofWhole func(*corev1.PersistentVolume) string, ofBound
 
 var attachmentsByVolume = index{"volume", func(obj any) string {
 	if attachment, ok := obj.(*shortAttachment); ok {
-		return attachment.volume
+		return attachment.pvName()
 	}
 	return ""
 }}

@@ -175,7 +175,7 @@ func (i *Informers) prepareForManyVolumes(client kubernetes.Interface) {
 			}
 			// A plain (not streaming) list saves CPU time, but takes more of the API server's
 			// memory. With fromWatchCache, every node runs this cache, and that memory would add up.
-			c.startsWithPlainList = !c.fromWatchCache
+			c.prefersPlainLists = !c.fromWatchCache
 		}
 	}
 	prepare(i.claims, core.RESTClient(), "persistentvolumeclaims", &corev1.PersistentVolumeClaim{})

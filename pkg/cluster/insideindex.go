@@ -40,11 +40,12 @@ func enclosuresOf(obj any) []string {
 		return dir.Enclosures(dir.Path != "" && directory.MayBeHandWritten(pv))
 	case *boundPV:
 		// This is directory.MayBeHandWritten, without decoding the template.
-		mayBeHandWritten := pv.path != "" && !volume.NamedAfter(pv.name, types.UID(pv.claimUID))
-		return directory.Directory{Path: pv.path}.Enclosures(mayBeHandWritten)
+		path := pv.path()
+		mayBeHandWritten := path != "" && !volume.NamedAfter(pv.pvName(), types.UID(pv.claimUID()))
+		return directory.Directory{Path: path}.Enclosures(mayBeHandWritten)
 	case *staticNFSPV:
 		const isHandWritten = true
-		return directory.Directory{Family: directory.StaticNFS, Path: pv.path}.Enclosures(isHandWritten)
+		return directory.Directory{Family: directory.StaticNFS, Path: pv.path()}.Enclosures(isHandWritten)
 	}
 	return nil
 }

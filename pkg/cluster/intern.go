@@ -1,6 +1,9 @@
 package cluster
 
-import "sync"
+import (
+	"sync"
+	"unique"
+)
 
 const (
 	// maxInterned limits the number of keys in an interner.
@@ -47,4 +50,32 @@ func (i *interner[K, V]) get(key K, create func() V) V {
 	i.values[key] = value
 	i.keyBytes += size
 	return value
+}
+
+// encodeShared encodes a protobuf message. Equal results are stored once, for as long as one is in use.
+func encodeShared(message interface{ Marshal() ([]byte, error) }) (unique.Handle[string], error) {
+	data, err := message.Marshal()
+	return unique.Make(string(data)), err
+}
+
+// newDecodedMessages returns an interner for decodeShared. structBytes is what a decoded message needs
+// in addition to its strings.
+func newDecodedMessages[M any](structBytes int) *interner[unique.Handle[string], M] {
+	return newInterner[unique.Handle[string], M](func(encoded unique.Handle[string]) int {
+		return len(encoded.Value()) + structBytes
+	})
+}
+
+// decodeShared reverses encodeShared. The result is shared through recent, and must not be changed.
+func decodeShared[T any, M interface {
+	*T
+	Unmarshal(data []byte) error
+}](recent *interner[unique.Handle[string], M], encoded unique.Handle[string]) M {
+	return recent.get(encoded, func() M {
+		message := M(new(T))
+		if err := message.Unmarshal([]byte(encoded.Value())); err != nil {
+			panic(err) // Only encodeShared writes these messages.
+		}
+		return message
+	})
 }

@@ -44,7 +44,7 @@ type listReader struct {
 	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
 	ignoresManagedFields func(obj any) bool
 	// canFallBack is true during Cache.tryPlainList, whose list a streaming list can replace if it
-	// fails. Only then do firstListTimeout and firstListJSONBytes apply.
+	// fails. Only then do plainListTimeout and plainListJSONBytes apply.
 	canFallBack bool
 }
 
@@ -72,7 +72,7 @@ func (l *listReader) list(
 ) (list runtime.Object, itemBytes int, err error) {
 	if l.canFallBack {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, firstListTimeout)
+		ctx, cancel = context.WithTimeout(ctx, plainListTimeout)
 		defer cancel()
 	}
 
@@ -120,7 +120,7 @@ func (l *listReader) read(c *Cache, body *bufio.Reader) (_ runtime.Object, itemB
 	if !protolist.IsProtobuf(body) {
 		var jsonBody io.Reader = body
 		if l.canFallBack {
-			jsonBody = http.MaxBytesReader(nil, io.NopCloser(body), firstListJSONBytes)
+			jsonBody = http.MaxBytesReader(nil, io.NopCloser(body), plainListJSONBytes)
 		}
 		list, err := readAtOnce(c, jsonBody, kinds[0])
 		return list, 0, err

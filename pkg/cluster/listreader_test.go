@@ -41,7 +41,7 @@ func TestListReader(t *testing.T) {
 				if err != nil && length < len(answer) {
 					continue
 				}
-				if diff := cmp.Diff(want, got, cmp.Transformer("pv", (*boundPV).pv), cmp.AllowUnexported(trimmedItem{}, foreignPV{})); err != nil || diff != "" {
+				if diff := cmp.Diff(want, got, cmp.Transformer("pv", (*boundPV).pv), cmp.AllowUnexported(trimmedItem{}, foreignPV{}, compact{})); err != nil || diff != "" {
 					t.Fatalf("%s, %d of %d bytes: error %v, list (-want +got):\n%s", mediaType, length, len(answer), err, diff)
 				}
 			}

@@ -20,8 +20,12 @@ import (
 	"github.com/csi-sidecars/external-provisioner/pkg/volume"
 )
 
-// anyVersion is the resource version that accepts whatever the API server's watch cache has.
-const anyVersion = "0"
+const (
+	// anyVersion is the resource version that accepts whatever the API server's watch cache has.
+	anyVersion = "0"
+	// consistentVersion is the resource version that asks for a consistent read.
+	consistentVersion = ""
+)
 
 // ReflectorSource returns lw as the source of a reflector. The reflector tries streaming lists unless
 // noStreamingLists is true, or the client behind lw says that it has none, as client-go's fakes do.
@@ -39,8 +43,7 @@ func (withoutStreamingLists) IsWatchListSemanticsUnSupported() bool { return tru
 
 // listAll is the function that client-go's reflector calls to fill the cache without a streaming list.
 func (c *Cache) listAll(ctx context.Context, options metav1.ListOptions) (runtime.Object, error) {
-	if list := c.firstList; list != nil { // tryPlainList has already read the list.
-		c.firstList = nil
+	if list := take(&c.readyList); list != nil { // tryPlainList has already read the list.
 		return list, nil
 	}
 
@@ -59,7 +62,7 @@ func (c *Cache) readList(ctx context.Context, version string) (list runtime.Obje
 	// The reflector first asks for anyVersion, and later for the version that it already has. If that
 	// request fails, it passes an empty version to get a consistent read. A cache may use the API
 	// server's watch cache either for all lists but the consistent ones, or only for its first list.
-	fromWatchCache := (c.fromWatchCache && version != "") || (c.startsFromWatchCache && version == anyVersion)
+	fromWatchCache := (c.fromWatchCache && version != consistentVersion) || (c.startsFromWatchCache && version == anyVersion)
 	c.selection.beginList()
 	c.filter.beginList()
 	if fromWatchCache {
@@ -172,16 +175,23 @@ func (c *Cache) reuse(key string, trimmed any) any {
 		return trimmed
 	}
 	// Comparing the resource versions isn't enough, because a restored etcd reuses versions.
-	if cached := get(c, key); reflect.DeepEqual(cached, trimmed) {
+	cached := get(c, key)
+	if reflect.DeepEqual(cached, trimmed) {
 		return cached
 	}
+	shareFields(cached, trimmed)
 	return trimmed
 }
 
 // startWatch is the reflector's function to start or resume a watch, or to start a streaming list.
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	isStreamingList := options.SendInitialEvents != nil
-	if isStreamingList && c.startsWithPlainList {
+	if isStreamingList && c.prefersPlainLists {
+		// The check stands apart, because its failure says nothing about plain lists.
+		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
+			c.awaitEndOfOutage(ctx, err)
+			return nil, err
+		}
 		if listed := c.tryPlainList(ctx); listed {
 			return nil, errListedPlainly
 		}

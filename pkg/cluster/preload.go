@@ -38,7 +38,7 @@ func (i *Informers) Preload[T runtime.Object](objects iter.Seq[T]) error {
 			return err
 		}
 	}
-	c.firstList = list
+	c.readyList = list
 	c.justListed.Store(true)
 	c.watch = func(context.Context, metav1.ListOptions) (watch.Interface, error) { return watch.NewFake(), nil }
 	return nil

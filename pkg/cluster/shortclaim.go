@@ -6,7 +6,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/base/text"
 	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
@@ -17,21 +16,23 @@ import (
 // shortClaim is the compact form in which the cache stores a PersistentVolumeClaim that needs no
 // volume from this driver, because it is Bound or belongs to another driver.
 type shortClaim struct {
-	namespace       string
-	name            string
-	uid             string
-	resourceVersion string
-	volumeName      string
-
-	// own means that the claim is this driver's; see isOwnClaim.
-	own bool
-
+	compact
 	*claimShape
 	// extra is nil for most claims.
 	extra *claimExtra
 	// pending is nil if the claim is Bound.
 	pending *pendingClaim
 }
+
+// These are the packed fields of a shortClaim.
+const (
+	shortNamespace = firstOwnField + iota
+	shortName
+	// shortSourceKey is the result of source.Key, so that the indexes don't have to convert the claim.
+	shortSourceKey
+)
+
+func (s *shortClaim) sourceKey() string { return s.fields.field(shortSourceKey) }
 
 // claimShape has the fields that are equal in many claims. It is shared, and must not be changed.
 type claimShape struct {
@@ -40,6 +41,8 @@ type claimShape struct {
 	mode        *corev1.PersistentVolumeMode
 	requests    corev1.ResourceList
 	phase       corev1.PersistentVolumeClaimPhase
+	// own means that the claim is this driver's; see isOwnClaim.
+	own bool
 }
 
 // claimShapeKey is the comparable form of a claimShape, by which equal shapes are found. Its first
@@ -53,6 +56,7 @@ type claimShapeKey struct {
 	mode            string
 	request         string
 	phase           string
+	own             bool
 }
 
 func (k claimShapeKey) size() int {
@@ -72,8 +76,6 @@ type claimExtra struct {
 	finalizers    []string
 	dataSource    *corev1.TypedLocalObjectReference
 	dataSourceRef *corev1.TypedObjectReference
-	// sourceKey is the result of source.Key, so that the indexes don't have to convert the claim.
-	sourceKey string
 }
 
 // absent is the value of a missing field in a claimShapeKey, as opposed to "".
@@ -81,13 +83,9 @@ const absent = "\x00"
 
 func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 	short := &shortClaim{
-		namespace:       t.shared(claim.Namespace),
-		name:            claim.Name,
-		uid:             sharedSuffix(string(claim.UID), claim.Spec.VolumeName),
-		resourceVersion: claim.ResourceVersion,
-		volumeName:      claim.Spec.VolumeName,
-		claimShape:      t.shape(claim),
-		pending:         newPendingClaim(claim),
+		compact:    newCompact(claim, claim.Spec.VolumeName, claim.Namespace, claim.Name, source.Key(claim)),
+		claimShape: t.shape(claim),
+		pending:    newPendingClaim(claim),
 	}
 
 	extra := claimExtra{
@@ -101,17 +99,28 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 		}
 	}
 	if extra.deletion != nil || extra.dataSource != nil || extra.dataSourceRef != nil || extra.finalizers != nil {
-		extra.sourceKey = source.Key(claim)
+		t.shareSourceStrings(extra, short.sourceKey())
 		short.extra = new(extra)
 	}
 	return short
 }
 
-func (s *shortClaim) sourceKey() string {
-	if s.extra == nil {
-		return ""
+// shareSourceStrings changes the data sources of a claim so that their strings take no memory of their
+// own. A claim keeps its data source for life, so after a disaster recovery all claims have one.
+func (t *trimmer) shareSourceStrings(extra claimExtra, sourceKey string) {
+	share := func(group, kind, name *string) {
+		if group != nil {
+			*group = t.shared(*group)
+		}
+		*kind = t.shared(*kind)
+		*name = sharedSuffix(*name, sourceKey)
 	}
-	return s.extra.sourceKey
+	if ref := extra.dataSource; ref != nil {
+		share(ref.APIGroup, &ref.Kind, &ref.Name)
+	}
+	if ref := extra.dataSourceRef; ref != nil {
+		share(ref.APIGroup, &ref.Kind, &ref.Name)
+	}
 }
 
 // shape returns the claimShape of a claim. Claims that have equal fields usually share one.
@@ -133,6 +142,7 @@ func (t *trimmer) shape(claim *corev1.PersistentVolumeClaim) *claimShape {
 		mode:            string(orAbsent(claim.Spec.VolumeMode)),
 		request:         absent,
 		phase:           string(claim.Status.Phase),
+		own:             t.isOwnClaim(claim),
 	}
 	if requested {
 		key.request = request.String()
@@ -151,6 +161,7 @@ func (k claimShapeKey) newShape(request resource.Quantity) *claimShape {
 	shape := &claimShape{
 		annotations: map[string]string{},
 		phase:       corev1.PersistentVolumeClaimPhase(k.phase),
+		own:         k.own,
 	}
 	if k.request != absent {
 		shape.requests = corev1.ResourceList{corev1.ResourceStorage: request}
@@ -175,26 +186,16 @@ func (k claimShapeKey) newShape(request resource.Quantity) *claimShape {
 	return shape
 }
 
-// GetObjectMeta implements metav1.ObjectMetaAccessor, which the informer needs.
-func (s *shortClaim) GetObjectMeta() metav1.Object {
-	return &metav1.ObjectMeta{
-		Namespace:       s.namespace,
-		Name:            s.name,
-		UID:             types.UID(s.uid),
-		ResourceVersion: s.resourceVersion,
-	}
-}
-
 // claim converts s back to a PersistentVolumeClaim, whose maps and pointers are shared and read-only.
 func (s *shortClaim) claim() *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{
-		Namespace:       s.namespace,
-		Name:            s.name,
-		UID:             types.UID(s.uid),
-		ResourceVersion: s.resourceVersion,
+		Namespace:       s.fields.field(shortNamespace),
+		Name:            s.fields.field(shortName),
+		UID:             s.uid(),
+		ResourceVersion: s.resourceVersion(),
 		Annotations:     s.annotations,
 		Spec: corev1.PersistentVolumeClaimSpec{
-			VolumeName:       s.volumeName,
+			VolumeName:       s.pvName(),
 			StorageClassName: s.class,
 			VolumeMode:       s.mode,
 			Resources:        corev1.VolumeResourceRequirements{Requests: s.requests},

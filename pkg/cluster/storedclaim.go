@@ -20,8 +20,7 @@ func (t *trimmer) claim(obj any) (any, error) {
 		return obj, nil // It is already trimmed, or a cache.DeletedFinalStateUnknown.
 	}
 
-	own := t.isOwnClaim(claim)
-	if own && !isProvisioned(claim) {
+	if t.isOwnClaim(claim) && !isProvisioned(claim) {
 		kept := *claim
 		kept.Namespace = t.shared(claim.Namespace)
 		kept.ManagedFields = nodeSelectionEntry(claim)
@@ -31,10 +30,7 @@ func (t *trimmer) claim(obj any) (any, error) {
 		}
 		return &kept, nil
 	}
-
-	short := t.shortClaim(claim)
-	short.own = own
-	return short, nil
+	return t.shortClaim(claim), nil
 }
 
 // ignoresManagedFields reports whether the trimmer drops the managedFields of obj without reading
@@ -83,7 +79,7 @@ func isIrrelevantClaim(obj any) bool {
 
 // requestedVolume returns the spec.volumeName of a cached claim that isn't Bound, and otherwise "".
 func requestedVolume(obj any) string {
-	if short, ok := obj.(*shortClaim); ok && (short.volumeName == "" || short.phase == corev1.ClaimBound) {
+	if short, ok := obj.(*shortClaim); ok && (short.phase == corev1.ClaimBound || short.pvName() == "") {
 		return "" // Nearly all claims end here, which saves converting them.
 	}
 	if claim := asClaim(obj); claim != nil && deleteguard.AsksByName(claim) {

@@ -24,9 +24,9 @@ func (t *trimmer) pv(obj any) (any, error) {
 	}
 	if !t.isOwnPV(pv) {
 		if directory.IsStaticNFS(pv) {
-			return t.staticNFSPV(pv), nil
+			return newStaticNFSPV(pv), nil
 		}
-		return t.foreignPV(pv), nil
+		return new(newForeignPV(pv)), nil
 	}
 
 	kept := trimmedPV(pv)

@@ -503,13 +503,13 @@ func TestServedVolumesAreSmall(t *testing.T) { //nolint:paralleltest // it measu
 			node := fmt.Sprint("node-", n%nodes)
 			pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0] = node
 			pv.Spec.CSI.VolumeAttributes = map[string]string{wellknown.AttributeIdentity: node}
-		}, 1_000},
+		}, 800},
 		"each volume has its own directory": {func(pv *corev1.PersistentVolume, _ int) {
 			pv.Spec.CSI.VolumeAttributes["subdir"] = pv.Name
-		}, 1_700},
+		}, 750},
 		"each volume has a path that is not its handle": {func(pv *corev1.PersistentVolume, _ int) {
 			pv.Spec.CSI.VolumeAttributes = map[string]string{"path": "/volumes/" + pv.Name}
-		}, 1_000},
+		}, 700},
 	} {
 		i, err := NewInformers(InformersConfig{Client: fake.NewClientset(), Driver: testDriver})
 		if err != nil {

@@ -82,7 +82,7 @@ func wantFallbackToStreaming(t *testing.T, fault http.HandlerFunc) {
 	})
 
 	process := sidecar.Start(t, w.Options())
-	process.Says(t, "The first list failed, trying a streaming list", await.Patience)
+	process.Says(t, "A plain list failed, trying streaming lists from now on", await.Patience)
 	w.Bound(t, "data")
 	for _, list := range largeLists {
 		if _, hasFailed := failed.Load(list); !hasFailed {

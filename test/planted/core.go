@@ -45,7 +45,7 @@ var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
 
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
-var firstLists = only("pkg/cluster", "TestOnlyTheFirstListsOfACentralSidecarArePlain")
+var firstLists = only("pkg/cluster", "TestOnlyTheListsOfACentralSidecarArePlain")
 
 var wholeCaches = only("pkg/setup/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
@@ -261,7 +261,11 @@ var featureFaults = []coreFault{
 	{"EvictionReachesHandlers", wholeCaches, "pkg/cluster/cache.go", "identity(obj) == evictedUID", unmet},
 	{
 		"HandleOfAnotherVolume", only("pkg/cluster", "TestVolumesThatShareATemplateKeepTheirHandles"),
-		"pkg/cluster/boundpv.go", "pv.Spec.CSI = new(*pv.Spec.CSI)", skipped,
+		"pkg/cluster/boundpv.go", "pv.Spec.CSI = &source", "if $ON { *pv.Spec.CSI = source } else { $ANCHOR }",
+	},
+	{
+		"DirectoryOfAnotherVolume", only("pkg/cluster", "TestStoredFormsGiveBackTheTrimmedObject"),
+		"pkg/cluster/boundpv.go", "source.VolumeAttributes = maps.Clone(source.VolumeAttributes)", skipped,
 	},
 	{
 		"ClaimNamespaceIgnored", only("pkg/cluster", "TestPVsOfAClaimNameAreInItsNamespace"),
@@ -286,15 +290,22 @@ var featureFaults = []coreFault{
 		"OldClusterListsFromEtcd", only("pkg/cluster", "TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd"),
 		"pkg/cluster/listwatch.go", "c.noteCannotStream()", skipped,
 	},
-	{"NodesListPlainly", firstLists, "pkg/cluster/informers.go", "c.startsWithPlainList = !c.fromWatchCache", "$ANCHOR || $ON"},
-	{"EveryListPlain", firstLists, "pkg/cluster/firstlist.go", "c.startsWithPlainList = false", skipped},
+	{"NodesListPlainly", firstLists, "pkg/cluster/informers.go", "c.prefersPlainLists = !c.fromWatchCache", "$ANCHOR || $ON"},
 	{
-		"FirstListUnlimited", only("pkg/cluster", "TestFailedFirstListFallsBackToStreaming"),
-		"pkg/cluster/firstlist.go", "c.reader.canFallBack = true", skipped,
+		"FailedPlainListRepeated", only("pkg/cluster", "TestFailedPlainListFallsBackToStreaming"),
+		"pkg/cluster/plainlist.go", "c.prefersPlainLists = false", skipped,
 	},
 	{
-		"LaterListsLimited", only("pkg/cluster", "TestLimitsOfTheFirstListDoNotStopAnOldCluster"),
-		"pkg/cluster/firstlist.go", "c.reader.canFallBack = false", skipped,
+		"RestoreHiddenByPlainList", only("pkg/cluster", "TestPlainListNoticesACacheThatIsAhead"),
+		"pkg/cluster/listwatch.go", "err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil", "$ANCHOR && !$ON",
+	},
+	{
+		"FirstListUnlimited", only("pkg/cluster", "TestFailedPlainListFallsBackToStreaming"),
+		"pkg/cluster/plainlist.go", "c.reader.canFallBack = true", skipped,
+	},
+	{
+		"LaterListsLimited", only("pkg/cluster", "TestLimitsOfAPlainListDoNotStopAnOldCluster"),
+		"pkg/cluster/plainlist.go", "c.reader.canFallBack = false", skipped,
 	},
 	{
 		"StreamingListDistrusted", only("pkg/cluster", "TestStreamingListEndsTheDistrust"),

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -170,6 +171,7 @@ func (o *Options) Clients(config *rest.Config) (*cluster.Clients, error) {
 		Provisioning:         o.provisioningLimits(),
 		OperationsConnection: o.hasOperationsConnection(),
 		Pings:                o.Environment.Pings,
+		HeapLimit:            debug.SetMemoryLimit(-1), // A negative value only reads the limit.
 		NoStreamingLists:     o.Environment.NoStreamingLists,
 	}
 	if o.Capacity.Enabled {

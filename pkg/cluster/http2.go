@@ -18,20 +18,41 @@ type Pings struct {
 	PingTimeout string
 }
 
-// configure sets the pings of a transport that client-go has just created, and returns that transport.
+// The Go runtime counts what a stream has received but not yet decoded as live memory. A streaming list
+// arrives faster than it is decoded, so its buffer stays full. With Go's 4 MiB for each stream, the
+// garbage collector of a small heap would then run all the time.
+//
+// A stream carries only one buffer per round trip, so a heap that has room keeps Go's size.
+const (
+	smallHeapBytes   = 28 << 20
+	smallBufferBytes = 512 << 10
+	smallFrameBytes  = 64 << 10
+)
+
+// http2Config returns the settings of the connections to the API server.
+func (c ClientConfig) http2Config() *http.HTTP2Config {
+	config := &http.HTTP2Config{
+		SendPingTimeout: parseSeconds(c.Pings.ReadIdleTimeout, 30*time.Second),
+		PingTimeout:     parseSeconds(c.Pings.PingTimeout, 15*time.Second),
+	}
+	if c.HeapLimit > 0 && c.HeapLimit < smallHeapBytes {
+		config.MaxReceiveBufferPerStream = smallBufferBytes
+		config.MaxReadFrameSize = smallFrameBytes
+	}
+	return config
+}
+
+// configureHTTP2 sets up a transport that client-go has just created, and returns that transport.
 //
 // client-go sets the same pings through golang.org/x/net/http2. But it clones the transport when the
 // cluster's CA file changes, and the clone keeps only what is in Transport.HTTP2. Without pings, a
 // watch on a dead connection would wait for events forever.
-func (p Pings) configure(transport http.RoundTripper) http.RoundTripper {
+func (c ClientConfig) configureHTTP2(transport http.RoundTripper) http.RoundTripper {
 	switch t := transport.(type) {
 	case *http.Transport:
-		t.HTTP2 = &http.HTTP2Config{
-			SendPingTimeout: parseSeconds(p.ReadIdleTimeout, 30*time.Second),
-			PingTimeout:     parseSeconds(p.PingTimeout, 15*time.Second),
-		}
+		t.HTTP2 = c.http2Config()
 	case utilnet.RoundTripperWrapper:
-		p.configure(t.WrappedRoundTripper())
+		c.configureHTTP2(t.WrappedRoundTripper())
 	}
 	return transport
 }

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -35,7 +38,9 @@ type plainListFault func(ctx context.Context, r *fakeapi.Request, served *http.R
 
 // listRecorder is an API server with one PV. It supports streaming lists, and never lags.
 type listRecorder struct {
-	api fakeapi.Transport
+	api atomic.Pointer[fakeapi.Transport]
+	// outage, if set, fails requests before they are recorded.
+	outage atomic.Pointer[outage]
 	// fault, if set, applies to every plain list of PVs.
 	fault plainListFault
 	// etcdDelay is how long a consistent list of PVCs takes.
@@ -47,10 +52,23 @@ type listRecorder struct {
 	lists map[string][]listKind // by resource
 }
 
+// outage fails some requests. err is either a status for the response, or an error of the transport.
+type outage struct {
+	fails func(*http.Request) bool
+	err   error
+}
+
 func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
 	r, err := fakeapi.Parse(raw)
 	if err != nil {
 		return nil, err
+	}
+
+	if down := s.outage.Load(); down != nil && down.fails(raw) {
+		if _, isStatus := errors.AsType[*apierrors.StatusError](down.err); isStatus {
+			return r.Refuse(down.err), nil
+		}
+		return nil, down.err
 	}
 
 	query := raw.URL.Query()
@@ -73,8 +91,8 @@ func (s *listRecorder) RoundTrip(raw *http.Request) (*http.Response, error) {
 		}
 	}
 
-	response := s.api.Serve(raw.Context(), r, fakeapi.UpToDate{})
-	if s.fault != nil && r.Verb == "list" && r.Resource.Resource == "persistentvolumes" {
+	response := s.api.Load().Serve(raw.Context(), r, fakeapi.UpToDate{})
+	if s.fault != nil && r.Verb == "list" && !query.Has("fieldSelector") && r.Resource.Resource == "persistentvolumes" {
 		return s.fault(raw.Context(), r, response)
 	}
 	return response, nil
@@ -104,14 +122,22 @@ func (s *listRecorder) takeLists() map[string][]listKind {
 	return lists
 }
 
+func serverWithPVs(t *testing.T, names ...string) *fakeapi.Transport {
+	t.Helper()
+	api := fakeapi.NewTransport()
+	for _, name := range names {
+		if err := api.Tracker().Add(&corev1.PersistentVolume{Name: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return &api
+}
+
 // newInformers returns caches that use the server and don't run yet.
 func (s *listRecorder) newInformers(t *testing.T, cfg InformersConfig) *Informers {
 	t.Helper()
-	s.api = fakeapi.NewTransport()
+	s.api.Store(serverWithPVs(t, "pv"))
 	s.lists = map[string][]listKind{}
-	if err := s.api.Tracker().Add(&corev1.PersistentVolume{Name: "pv"}); err != nil {
-		t.Fatal(err)
-	}
 
 	cfg.Client = kubernetes.NewForConfigOrDie(&rest.Config{Host: "https://api.test", Transport: s, QPS: -1})
 	cfg.Driver = testDriver
@@ -150,25 +176,24 @@ func oneListEach(claims, pvs, attachments listKind) map[string][]listKind {
 	}
 }
 
-func TestOnlyTheFirstListsOfACentralSidecarArePlain(t *testing.T) {
+func TestOnlyTheListsOfACentralSidecarArePlain(t *testing.T) {
 	t.Parallel()
-	allStreaming := oneListEach(streamingList, streamingList, streamingList)
 	for name, tc := range map[string]struct {
 		cfg       InformersConfig
 		isElected bool
-		wantFirst map[string][]listKind
+		want      map[string][]listKind
 	}{
 		"without leader election": {
-			cfg:       InformersConfig{NoStandby: true},
-			wantFirst: oneListEach(consistentList, consistentList, consistentList),
+			cfg:  InformersConfig{NoStandby: true},
+			want: oneListEach(consistentList, consistentList, consistentList),
 		},
 		"with leader election": {
 			isElected: true,
-			wantFirst: oneListEach(consistentList, consistentList, consistentList),
+			want:      oneListEach(consistentList, consistentList, consistentList),
 		},
 		"on a node": {
-			cfg:       InformersConfig{NoStandby: true, FromWatchCache: true},
-			wantFirst: allStreaming,
+			cfg:  InformersConfig{NoStandby: true, FromWatchCache: true},
+			want: oneListEach(streamingList, streamingList, streamingList),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -181,21 +206,26 @@ func TestOnlyTheFirstListsOfACentralSidecarArePlain(t *testing.T) {
 				}
 
 				mustFill(t, informers)
-				if diff := cmp.Diff(tc.wantFirst, server.takeLists()); diff != "" {
+				if diff := cmp.Diff(tc.want, server.takeLists()); diff != "" {
 					t.Errorf("first lists (-want +got):\n%s", diff)
 				}
 
-				time.Sleep(time.Minute)
-				for _, c := range informers.builtInCaches() {
-					c.distrust()
-				}
-				time.Sleep(time.Minute)
-				if diff := cmp.Diff(allStreaming, server.takeLists()); diff != "" {
+				listAgain(informers)
+				if diff := cmp.Diff(tc.want, server.takeLists()); diff != "" {
 					t.Errorf("later lists (-want +got):\n%s", diff)
 				}
 			})
 		})
 	}
+}
+
+// listAgain makes all caches list again, and waits until they have had time for it.
+func listAgain(informers *Informers) {
+	time.Sleep(time.Minute)
+	for _, c := range informers.builtInCaches() {
+		c.distrust()
+	}
+	time.Sleep(5 * time.Minute)
 }
 
 func refusing(err error) plainListFault {
@@ -204,14 +234,14 @@ func refusing(err error) plainListFault {
 	}
 }
 
-// padded makes a JSON response exceed the limit of a first list.
+// padded makes a JSON response exceed the limit of a plain list.
 func padded(_ context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
-	served.Body = io.NopCloser(io.MultiReader(served.Body, strings.NewReader(strings.Repeat(" ", firstListJSONBytes))))
+	served.Body = io.NopCloser(io.MultiReader(served.Body, strings.NewReader(strings.Repeat(" ", plainListJSONBytes))))
 	return served, nil
 }
 
 // The faults never end, so the caches can only be filled by a streaming list.
-func TestFailedFirstListFallsBackToStreaming(t *testing.T) {
+func TestFailedPlainListFallsBackToStreaming(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		fault     plainListFault
@@ -251,18 +281,88 @@ func TestFailedFirstListFallsBackToStreaming(t *testing.T) {
 				if err := informers.pvs.LastError(); err != nil {
 					t.Errorf("the reflector has seen the failure, and so backed off: %v", err)
 				}
+
+				listAgain(informers)
+				if diff := cmp.Diff([]listKind{streamingList}, server.takeLists()["persistentvolumes"]); diff != "" {
+					t.Errorf("later lists of PVs (-want +got):\n%s", diff)
+				}
 			})
 		})
 	}
 }
 
+// These failures are usual while an API server restarts, and say nothing about plain lists.
+func TestListsStayPlainAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	isCheck := func(r *http.Request) bool { return r.URL.Query().Has("fieldSelector") }
+	isList := func(r *http.Request) bool { return !isCheck(r) && !r.URL.Query().Has("watch") }
+	for name, tc := range map[string]struct {
+		fails func(*http.Request) bool
+		err   error
+		want  []listKind
+	}{
+		"a refused connection": {isList, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, []listKind{streamingList}},
+		"a 429":                {isList, apierrors.NewTooManyRequests("starting", 0), []listKind{streamingList}},
+		"a failed check":       {isCheck, apierrors.NewForbidden(PVResource(), "", errors.New("starting")), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				server := &listRecorder{}
+				informers := server.newInformers(t, InformersConfig{NoStandby: true})
+				mustFill(t, informers)
+				server.takeLists()
+
+				server.outage.Store(&outage{tc.fails, tc.err})
+				listAgain(informers)
+				if diff := cmp.Diff(tc.want, server.takeLists()["persistentvolumes"]); diff != "" {
+					t.Errorf("lists of PVs during the outage (-want +got):\n%s", diff)
+				}
+
+				server.outage.Store(nil)
+				time.Sleep(5 * time.Minute)
+				server.takeLists()
+				listAgain(informers)
+				if diff := cmp.Diff([]listKind{consistentList}, server.takeLists()["persistentvolumes"]); diff != "" {
+					t.Errorf("later lists of PVs (-want +got):\n%s", diff)
+				}
+			})
+		})
+	}
+}
+
+// The watch of PVs ends with an error and isn't resumed, so only the new list can notice the restore.
+func TestPlainListNoticesACacheThatIsAhead(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server := &listRecorder{}
+		informers := server.newInformers(t, InformersConfig{NoStandby: true})
+		backup := server.api.Swap(serverWithPVs(t, "pv", "newer"))
+		mustFill(t, informers)
+		server.takeLists()
+		time.Sleep(time.Minute)
+
+		server.api.Store(backup)
+		informers.pvs.stopWatch()
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := informers.Supervise(ctx); err == nil {
+			t.Error("the restore of etcd went unnoticed")
+		}
+		if lists := server.takeLists()["persistentvolumes"]; lists != nil {
+			t.Errorf("the cache has listed before the check: %q", lists)
+		}
+	})
+}
+
 // Without streaming lists, a plain list is the only way, so its limits must not apply twice.
-func TestLimitsOfTheFirstListDoNotStopAnOldCluster(t *testing.T) {
+func TestLimitsOfAPlainListDoNotStopAnOldCluster(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]plainListFault{
 		"a large JSON response": padded,
 		"a slow response": func(ctx context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
-			if err := sleepUnlessCanceled(ctx, 2*firstListTimeout); err != nil {
+			if err := sleepUnlessCanceled(ctx, 2*plainListTimeout); err != nil {
 				return nil, err
 			}
 			return served, nil

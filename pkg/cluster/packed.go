@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// packed is a list of strings in a single allocation. Separate strings would each need a header of 16
+// bytes, and each would be rounded up to a size that the allocator has.
+//
+// A field begins with a varint of twice its length, and its bytes follow. If another field contains
+// those bytes, the varint is one higher, and only that field's index and an offset into it follow. A
+// separator wouldn't do, because a volume handle can contain any byte.
+type packed string
+
+// referenceBytes is the usual size of an index and an offset. A field that isn't longer is stored itself.
+const referenceBytes = 2
+
+// pack returns the fields in packed form.
+func pack(fields ...string) packed {
+	data := make([]byte, 0, 1024) // This buffer stays on the stack.
+	for i, field := range fields {
+		if container, offset, found := findContainer(fields, i); found {
+			data = appendNumber(data, 2*len(field)+1)
+			data = appendNumber(data, container)
+			data = appendNumber(data, offset)
+		} else {
+			data = appendNumber(data, 2*len(field))
+			data = append(data, field...)
+		}
+	}
+	return packed(data)
+}
+
+// findContainer returns the index of a field that contains the wanted one, and the offset in it. Of
+// equal fields, only the later ones refer to the earlier, so references never form a circle.
+func findContainer(fields []string, wanted int) (container, offset int, found bool) {
+	field := fields[wanted]
+	if len(field) <= referenceBytes {
+		return 0, 0, false
+	}
+	for i, other := range fields {
+		if i < wanted || len(other) > len(field) {
+			if offset := strings.Index(other, field); offset >= 0 {
+				return i, offset, true
+			}
+		}
+	}
+	return 0, 0, false
+}
+
+// field returns the field with that index, which shares the memory of p.
+func (p packed) field(index int) string {
+	rest := string(p)
+	for ; ; index-- {
+		header := takeNumber(&rest)
+		length := header / 2
+		isReference := header%2 == 1
+		switch {
+		case isReference:
+			container := takeNumber(&rest)
+			offset := takeNumber(&rest)
+			if index == 0 {
+				return p.field(container)[offset : offset+length]
+			}
+		case index == 0:
+			return rest[:length]
+		default:
+			rest = rest[length:]
+		}
+	}
+}
+
+func appendNumber(data []byte, number int) []byte {
+	return binary.AppendUvarint(data, uint64(number)) //nolint:gosec // A length or an index isn't negative.
+}
+
+// takeNumber removes the varint at the start of rest, and returns it.
+func takeNumber(rest *string) int {
+	number, size := binary.Uvarint([]byte(*rest)) // The compiler makes no copy for a mere read.
+	*rest = (*rest)[size:]
+	return int(number) //nolint:gosec // appendNumber has written an int.
+}
