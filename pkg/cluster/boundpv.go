@@ -2,8 +2,7 @@ package cluster
 
 import (
 	"fmt"
-	"maps"
-	"strings"
+	"path"
 	"time"
 	"unique"
 
@@ -38,11 +37,11 @@ const (
 	boundClaimNamespace
 	boundClaimName
 	boundClaimUID
-	// The volume attribute that names the directory is packed too, and is empty in the template.
-	boundAttributeKey
-	boundAttributeValue
-	// boundPathStart is the part of the directory's path that comes before that value.
-	boundPathStart
+	// The last element of the path is apart, because other fields usually contain it.
+	boundPathParent
+	boundPathEnd
+	// The results of takeOwnValues follow, first for the annotations and then for the attributes.
+	boundOwnValues
 )
 
 func (b *boundPV) handle() string         { return b.fields.field(boundHandle) }
@@ -53,11 +52,8 @@ func (b *boundPV) claimUID() string       { return b.fields.field(boundClaimUID)
 // path is the volume's directory on a file server, if any. It is kept separately so that the index of
 // paths doesn't have to decode the template.
 func (b *boundPV) path() string {
-	return b.fields.field(boundPathStart) + asPathEnd(b.fields.field(boundAttributeValue))
+	return b.fields.field(boundPathParent) + b.fields.field(boundPathEnd)
 }
-
-// asPathEnd returns how the value of an attribute appears at the end of a path.
-func asPathEnd(value string) string { return strings.Trim(value, "/") }
 
 // isSimplyInUse reports whether a CSI volume can be stored as a boundPV.
 func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
@@ -68,13 +64,17 @@ func (t *trimmer) isSimplyInUse(pv *corev1.PersistentVolume) bool {
 
 // newBoundPV converts a result of trimmedPV. It clears fields of pv, which must not be used afterwards.
 func newBoundPV(pv *corev1.PersistentVolume) (*boundPV, error) {
-	path := directory.OfPV(pv).Path
+	pathParent, pathEnd := path.Split(directory.OfPV(pv).Path)
 	claim := take(&pv.Spec.ClaimRef)
-	key, value := takeDirectoryAttribute(pv.Spec.CSI.VolumeAttributes, path)
-	pathStart := strings.TrimSuffix(path, asPathEnd(value))
+	ownNames := []string{pv.Name, claim.Namespace, claim.Name, string(claim.UID), pathEnd}
+
+	fields := make([]string, 0, 12) // This buffer stays on the stack.
+	fields = append(fields, take(&pv.Spec.CSI.VolumeHandle), claim.Namespace, claim.Name, string(claim.UID))
+	fields = append(fields, pathParent, pathEnd)
+	fields = append(fields, takeOwnValues(pv.Annotations, ownNames)...)
+	fields = append(fields, takeOwnValues(pv.Spec.CSI.VolumeAttributes, ownNames)...)
 	bound := &boundPV{
-		compact: newCompact(pv, pv.Name,
-			take(&pv.Spec.CSI.VolumeHandle), claim.Namespace, claim.Name, string(claim.UID), key, value, pathStart),
+		compact: newCompact(pv, pv.Name, fields...),
 		created: secondsOf(take(&pv.CreationTimestamp)),
 		boundAt: secondsOf(ptr.Deref(take(&pv.Status.LastPhaseTransitionTime), metav1.Time{})),
 	}
@@ -101,32 +101,11 @@ func take[T any](field *T) (value T) {
 	return value
 }
 
-// takeDirectoryAttribute returns the attribute whose value ends the path, such as subDir, and empties
-// that value. It would give each volume a template of its own. key is empty if there is none.
-//
-// Of several, it takes the longest value, and then the last key. A choice that followed the order of
-// the map would keep a new list from reusing the cached entry.
-func takeDirectoryAttribute(attributes map[string]string, path string) (key, value string) {
-	if path == "" {
-		return "", ""
-	}
-	for k, v := range attributes {
-		winsTie := len(v) == len(value) && k > key
-		if (len(v) > len(value) || winsTie) && strings.HasSuffix(path, asPathEnd(v)) {
-			key = k
-			value = v
-		}
-	}
-	if key != "" {
-		attributes[key] = ""
-	}
-	return key, value
-}
-
 // pv converts b back to a PersistentVolume, which shares its maps, slices and node affinity with
 // other volumes.
 func (b *boundPV) pv() *corev1.PersistentVolume {
-	pv := *decodeShared(decodedTemplates, b.template)
+	template := decodeShared(decodedTemplates, b.template)
+	pv := template.pv
 	pv.Name = b.pvName()
 	pv.UID = b.uid()
 	pv.ResourceVersion = b.resourceVersion()
@@ -139,13 +118,10 @@ func (b *boundPV) pv() *corev1.PersistentVolume {
 		pv.Spec.NodeAffinity = decodeShared(decodedAffinities, b.affinity)
 	}
 
-	// The source and its attributes are copied before they are changed, because the template is shared.
-	source := *pv.Spec.CSI
+	source := *pv.Spec.CSI // The struct is copied, because the decoded template is shared.
 	source.VolumeHandle = b.handle()
-	if key := b.fields.field(boundAttributeKey); key != "" {
-		source.VolumeAttributes = maps.Clone(source.VolumeAttributes)
-		source.VolumeAttributes[key] = b.fields.field(boundAttributeValue)
-	}
+	source.VolumeAttributes = template.attributes.filled(b.fields, boundOwnValues+len(template.annotations.gaps))
+	pv.Annotations = template.annotations.filled(b.fields, boundOwnValues)
 	pv.Spec.CSI = &source
 	return &pv
 }
@@ -166,6 +142,6 @@ func (s seconds) time() metav1.Time {
 // decodes each only once. Like the encoded forms, they are global to the process. The numbers are the
 // approximate sizes of their structs and maps.
 var (
-	decodedTemplates  = newDecodedMessages[*corev1.PersistentVolume](2048)
+	decodedTemplates  = newDecodedMessages[*pvTemplate](2048)
 	decodedAffinities = newDecodedMessages[*corev1.VolumeNodeAffinity](256)
 )

@@ -43,7 +43,7 @@ func newCompact(object metav1.Object, pvName string, ownFields ...string) compac
 		version = 0
 	}
 
-	fields := make([]string, 0, 16) // This buffer stays on the stack.
+	fields := make([]string, 0, 20) // This buffer stays on the stack.
 	fields = append(fields, cache.MetaObjectToName(object).String(), pvName, string(object.GetUID()), textVersion)
 	return compact{fields: pack(append(fields, ownFields...)...), version: version}
 }

@@ -109,6 +109,10 @@ func (d formDice) boundPV(t *testing.T, scheme string) *corev1.PersistentVolume 
 	pv.ObjectMeta = meta
 	pv.Annotations[wellknown.AnnDirectory] = storage.annotation
 	pv.Spec.ClaimRef = claimRef(d.oneOf(d.name(), d.bytes()), d.oneOf(d.name(), d.bytes()), string(claimUID))
+	pv.Annotations[wellknown.AnnDeletionSecretNamespace] = d.oneOf("", "fixed", pv.Spec.ClaimRef.Namespace)
+	pv.Annotations[wellknown.AnnDeletionSecretName] = d.oneOf("", d.bytes(), "of-"+pv.Spec.ClaimRef.Name)
+	pv.Annotations[wellknown.AnnTemporary] = d.oneOf("", string(claimUID))
+	pv.Annotations = d.oneOf(pv.Annotations, pv.Annotations, map[string]string{wellknown.AnnDirectory: storage.annotation})
 	pv.Spec.CSI.VolumeHandle = storage.handle
 	pv.Spec.CSI.VolumeAttributes = storage.attributes
 	if family := directory.OfPV(pv).Family; family != storage.family {

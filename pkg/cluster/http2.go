@@ -18,15 +18,19 @@ type Pings struct {
 	PingTimeout string
 }
 
-// The Go runtime counts what a stream has received but not yet decoded as live memory. A streaming list
-// arrives faster than it is decoded, so its buffer stays full. With Go's 4 MiB for each stream, the
-// garbage collector of a small heap would then run all the time.
-//
-// A stream carries only one buffer per round trip, so a heap that has room keeps Go's size.
+// A streaming list arrives faster than it is decoded, so the receive buffer of its stream stays full.
+// With Go's default size, the garbage collector of a small heap would then run all the time. But a
+// stream carries only one buffer per round trip, so the buffer shrinks no more than it has to.
 const (
-	smallHeapBytes   = 28 << 20
-	smallBufferBytes = 512 << 10
-	smallFrameBytes  = 64 << 10
+	defaultBufferBytes = 4 << 20
+	minBufferBytes     = 512 << 10
+	// baseHeapBytes is what the sidecar needs without any buffer.
+	baseHeapBytes = 12 << 20
+	// buffersInHeap is how many buffers must fit into the rest. It leaves room for three streams and
+	// their garbage, and gives a container of 64Mi the default size.
+	buffersInHeap = 7
+	// smallFrameBytes goes with a smaller buffer. A connection keeps the memory of its largest frame.
+	smallFrameBytes = 64 << 10
 )
 
 // http2Config returns the settings of the connections to the API server.
@@ -35,8 +39,8 @@ func (c ClientConfig) http2Config() *http.HTTP2Config {
 		SendPingTimeout: parseSeconds(c.Pings.ReadIdleTimeout, 30*time.Second),
 		PingTimeout:     parseSeconds(c.Pings.PingTimeout, 15*time.Second),
 	}
-	if c.HeapLimit > 0 && c.HeapLimit < smallHeapBytes {
-		config.MaxReceiveBufferPerStream = smallBufferBytes
+	if buffer := (c.HeapLimit - baseHeapBytes) / buffersInHeap; c.HeapLimit > 0 && buffer < defaultBufferBytes {
+		config.MaxReceiveBufferPerStream = int(max(buffer, minBufferBytes))
 		config.MaxReadFrameSize = smallFrameBytes
 	}
 	return config

@@ -507,6 +507,9 @@ func TestServedVolumesAreSmall(t *testing.T) { //nolint:paralleltest // it measu
 		"each volume has its own directory": {func(pv *corev1.PersistentVolume, _ int) {
 			pv.Spec.CSI.VolumeAttributes["subdir"] = pv.Name
 		}, 750},
+		"each volume has its own deletion Secret": {func(pv *corev1.PersistentVolume, _ int) {
+			pv.Annotations[wellknown.AnnDeletionSecretName] = pv.Spec.ClaimRef.Name
+		}, 700},
 		"each volume has a path that is not its handle": {func(pv *corev1.PersistentVolume, _ int) {
 			pv.Spec.CSI.VolumeAttributes = map[string]string{"path": "/volumes/" + pv.Name}
 		}, 700},

@@ -33,6 +33,7 @@ var storageSystems = map[objectKind]func(pv *corev1.PersistentVolume, node strin
 	"ceph":  onCeph,
 	"local": onLocalDisk,
 	"nfs":   onNFS,
+	"smb":   onSMB,
 }
 
 func objectKinds() string {
@@ -139,4 +140,18 @@ func onNFS(pv *corev1.PersistentVolume, _ string) {
 	csi := pv.Spec.CSI
 	csi.VolumeHandle = strings.Join([]string{server, share, subDir, pv.Name, ""}, "#")
 	maps.Copy(csi.VolumeAttributes, map[string]string{"server": server, "share": "/" + share, "subdir": subDir})
+}
+
+// onSMB imitates a class that takes the credentials from a Secret in each claim's namespace.
+func onSMB(pv *corev1.PersistentVolume, _ string) {
+	const source = "files.storage.example.com/kubernetes"
+	secret := &corev1.SecretReference{Namespace: pv.Spec.ClaimRef.Namespace, Name: "smb-credentials"}
+	pv.Annotations[wellknown.AnnDeletionSecretNamespace] = secret.Namespace
+	pv.Annotations[wellknown.AnnDeletionSecretName] = secret.Name
+	pv.Spec.NodeAffinity = nil
+
+	csi := pv.Spec.CSI
+	csi.VolumeHandle = source + "#" + pv.Name + "##"
+	csi.NodeStageSecretRef = secret
+	maps.Copy(csi.VolumeAttributes, map[string]string{"source": "//" + source, "subdir": pv.Name})
 }

@@ -265,7 +265,7 @@ var featureFaults = []coreFault{
 	},
 	{
 		"DirectoryOfAnotherVolume", only("pkg/cluster", "TestStoredFormsGiveBackTheTrimmedObject"),
-		"pkg/cluster/boundpv.go", "source.VolumeAttributes = maps.Clone(source.VolumeAttributes)", skipped,
+		"pkg/cluster/pvtemplate.go", "filled = maps.Clone(m.entries)", "if $ON { filled = m.entries } else { $ANCHOR }",
 	},
 	{
 		"ClaimNamespaceIgnored", only("pkg/cluster", "TestPVsOfAClaimNameAreInItsNamespace"),
