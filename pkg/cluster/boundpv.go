@@ -49,6 +49,10 @@ func (b *boundPV) claimNamespace() string { return b.fields.field(boundClaimName
 func (b *boundPV) claimName() string      { return b.fields.field(boundClaimName) }
 func (b *boundPV) claimUID() string       { return b.fields.field(boundClaimUID) }
 
+func (b *boundPV) claimRef() *corev1.ObjectReference {
+	return claimRef(b.claimNamespace(), b.claimName(), b.claimUID())
+}
+
 // path is the volume's directory on a file server, if any. It is kept separately so that the index of
 // paths doesn't have to decode the template.
 func (b *boundPV) path() string {
@@ -110,7 +114,7 @@ func (b *boundPV) pv() *corev1.PersistentVolume {
 	pv.UID = b.uid()
 	pv.ResourceVersion = b.resourceVersion()
 	pv.CreationTimestamp = b.created.time()
-	pv.Spec.ClaimRef = claimRef(b.claimNamespace(), b.claimName(), b.claimUID())
+	pv.Spec.ClaimRef = b.claimRef()
 	if boundAt := b.boundAt.time(); !boundAt.IsZero() {
 		pv.Status.LastPhaseTransitionTime = &boundAt
 	}

@@ -10,7 +10,7 @@
 //  1. config.go locates the API server, and clients.go builds a client for each purpose.
 //  2. informers.go assembles the caches, and waits until they are in sync.
 //  3. cache.go is one of those caches: an informer that remembers why its watch fails.
-//  4. listwatch.go fills it, and firstlist.go does that faster at the start of a central sidecar.
+//  4. listwatch.go fills it, and plainlist.go does that faster for a central sidecar.
 //  5. trim.go shrinks each object before it is stored.
 //  6. read.go returns the stored objects as API objects, by name or through the indexes of index.go.
 //     insideindex.go finds the PVs that are inside a volume.
@@ -29,8 +29,8 @@
 //   - writelimit.go limits concurrent writes, and lowers that limit after a 429.
 //   - priority.go lets a late renewal of the leader lease go first, and claims go before events.
 //   - fallback.go diverts the requests for operation Leases if their own connection fails.
-//   - pings.go closes a connection that has gone silent, and watchtransport.go lets a watch resume
-//     after its connection is closed.
+//   - http2.go sizes the buffers of a connection, and closes one that has gone silent.
+//   - watchtransport.go lets a watch resume after its connection is closed.
 //   - decode.go has the codecs that read the responses, and grants.go the client for ReferenceGrants.
 //   - serverclock.go follows the API server's clock through the responses.
 //
@@ -55,9 +55,10 @@
 //
 //   - storedclaim.go, storedpv.go and storedattachment.go choose the form in which each kind is stored.
 //   - shortclaim.go is the form of a claim that is bound or has another driver, and boundpv.go that of
-//     a PV that is simply in use.
+//     a PV that is simply in use. pvtemplate.go has what similar PVs share.
 //   - foreignpv.go is the form of another driver's PV, and staticnfspv.go that of a static NFS volume,
 //     which may use a directory of this driver.
+//   - compact.go is the part that all those forms have, and packed.go keeps their strings.
 //   - intern.go lets stored objects share equal values.
 //   - listreader.go trims the objects of a list as they arrive, and listitem.go decodes each one.
 //   - nodescope.go limits the caches to what one node needs, with the filter of filter.go.

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/pem"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -121,6 +122,61 @@ func TestSilentConnectionIsReplacedAfterACARotation(t *testing.T) {
 				wantReplaced := tc.want != patience
 				if err := updateLease(t.Context(), client, "lease", patience); apierrors.IsNotFound(err) != wantReplaced {
 					t.Errorf("the next request ended with %q, want a new connection: %t", err, wantReplaced)
+				}
+			})
+		})
+	}
+}
+
+// bufferedBytes returns how much of an endless response arrives while the client reads nothing.
+func bufferedBytes(t *testing.T, heapLimit int64) int64 {
+	t.Helper()
+	var sent atomic.Int64
+	listener := bufconn.Listen(1 << 10)
+	server := &httptest.Server{Listener: listener, EnableHTTP2: true, Config: &http.Server{
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			for chunk := make([]byte, 16<<10); ; sent.Add(int64(len(chunk))) {
+				if _, err := w.Write(chunk); err != nil {
+					return
+				}
+			}
+		}),
+	}}
+	server.StartTLS()
+	defer func() {
+		server.CloseClientConnections()
+		server.Close()
+		time.Sleep(time.Hour) // The clients notice that their connections are gone.
+	}()
+
+	config := &rest.Config{Host: "https://example.com", Insecure: true, Dial: (&lossyNetwork{listener: listener}).dial, Proxy: http.ProxyURL(nil)}
+	clients, err := NewClients(config, ClientConfig{HeapLimit: heapLimit})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream, err := clients.Caches.CoreV1().RESTClient().Get().Stream(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+	synctest.Wait()
+	return sent.Load()
+}
+
+func TestOnlyASmallHeapGetsSmallBuffers(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ heapLimit, wantKiB int64 }{
+		"the plugin":          {0, 4096},
+		"no limit":            {math.MaxInt64, 4096},
+		"a container of 64Mi": {40 << 20, 4096},
+		"a container of 32Mi": {16 << 20, 576},
+		"a tiny GOMEMLIMIT":   {1 << 20, 512},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				if got := bufferedBytes(t, tc.heapLimit) >> 10; got != tc.wantKiB {
+					t.Errorf("%d KiB are buffered, want %d", got, tc.wantKiB)
 				}
 			})
 		})

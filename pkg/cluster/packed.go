@@ -51,23 +51,22 @@ func findContainer(fields []string, wanted int) (container, offset int, found bo
 
 // field returns the field with that index, which shares the memory of p.
 func (p packed) field(index int) string {
-	rest := string(p)
-	for ; ; index-- {
-		header := takeNumber(&rest)
+	for header, rest := p.cutNumber(); ; header, rest = rest.cutNumber() {
 		length := header / 2
-		isReference := header%2 == 1
-		switch {
-		case isReference:
-			container := takeNumber(&rest)
-			offset := takeNumber(&rest)
+		if isReference := header%2 == 1; isReference {
+			var container, offset int
+			container, rest = rest.cutNumber()
+			offset, rest = rest.cutNumber()
 			if index == 0 {
 				return p.field(container)[offset : offset+length]
 			}
-		case index == 0:
-			return rest[:length]
-		default:
+		} else {
+			if index == 0 {
+				return string(rest[:length])
+			}
 			rest = rest[length:]
 		}
+		index--
 	}
 }
 
@@ -75,9 +74,14 @@ func appendNumber(data []byte, number int) []byte {
 	return binary.AppendUvarint(data, uint64(number)) //nolint:gosec // A length or an index isn't negative.
 }
 
-// takeNumber removes the varint at the start of rest, and returns it.
-func takeNumber(rest *string) int {
-	number, size := binary.Uvarint([]byte(*rest)) // The compiler makes no copy for a mere read.
-	*rest = (*rest)[size:]
-	return int(number) //nolint:gosec // appendNumber has written an int.
+// cutNumber returns the varint at the start of p, and what follows it. binary.Uvarint would make field
+// take twice as long, because with it the compiler doesn't inline this method.
+func (p packed) cutNumber() (number int, rest packed) {
+	const bits, more = 7, 0x80
+	for i := 0; ; i++ {
+		number |= int(p[i]&^more) << (bits * i)
+		if p[i] < more {
+			return number, p[i+1:]
+		}
+	}
 }

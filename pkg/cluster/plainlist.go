@@ -46,10 +46,14 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 		}()
 	}
 
+	began := time.Now()
 	c.reader.canFallBack = true // This turns on the limits above.
 	list, err := c.readList(ctx, consistentVersion)
 	c.reader.canFallBack = false
 	if err == nil {
+		// The API server keeps changes for little more than a minute. After a slower list, the watch
+		// might find its version expired each time, whereas a streaming list is a watch already.
+		c.prefersPlainLists = time.Since(began) < plainListTimeout
 		c.readyList = list
 		return true
 	}

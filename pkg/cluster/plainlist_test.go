@@ -291,6 +291,55 @@ func TestFailedPlainListFallsBackToStreaming(t *testing.T) {
 	}
 }
 
+func TestStalledLaterListFallsBackToStreaming(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var stalls atomic.Bool
+		server := &listRecorder{fault: func(ctx context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
+			if stalls.Load() {
+				<-ctx.Done()
+			}
+			return served, ctx.Err()
+		}}
+		informers := server.newInformers(t, InformersConfig{NoStandby: true})
+		mustFill(t, informers)
+		server.takeLists()
+
+		stalls.Store(true)
+		listAgain(informers)
+		if !informers.allTrusted() {
+			t.Error("the work is still paused")
+		}
+		listAgain(informers)
+		want := []listKind{consistentList, streamingList, streamingList}
+		if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
+			t.Errorf("lists of PVs (-want +got):\n%s", diff)
+		}
+	})
+}
+
+// The list has an empty first page, and each page takes 40 seconds.
+func TestSlowPlainListIsUsedButNotRepeated(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var pages atomic.Int32
+		server := &listRecorder{fault: func(ctx context.Context, _ *fakeapi.Request, served *http.Response) (*http.Response, error) {
+			if pages.Add(1) == 1 {
+				served.Body = io.NopCloser(strings.NewReader(`{"metadata": {"resourceVersion": "1", "continue": "more"}}`))
+			}
+			return served, sleepUnlessCanceled(ctx, 40*time.Second)
+		}}
+		informers := server.newInformers(t, InformersConfig{NoStandby: true})
+		mustFill(t, informers)
+
+		listAgain(informers)
+		want := []listKind{consistentList, consistentList, streamingList}
+		if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
+			t.Errorf("pages and lists of PVs (-want +got):\n%s", diff)
+		}
+	})
+}
+
 // These failures are usual while an API server restarts, and say nothing about plain lists.
 func TestListsStayPlainAfterAnOutage(t *testing.T) {
 	t.Parallel()

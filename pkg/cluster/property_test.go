@@ -140,12 +140,16 @@ func (c *randomCluster) informers(t *testing.T, streaming bool) *Informers {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := i.IndexPVsByClaim(isFast); err != nil {
+	if err := i.IndexPVsByClaim(isNotNamedLikeClaim); err != nil {
 		t.Fatal(err)
 	}
 	go i.Run(t.Context())
 	time.Sleep(time.Minute)
 	return i
+}
+
+func isNotNamedLikeClaim(pvName string, claim *corev1.ObjectReference) bool {
+	return pvName != claim.Name
 }
 
 func isFast(pv *corev1.PersistentVolume) bool {
@@ -214,7 +218,8 @@ func checkPVReaders(t *testing.T, i *Informers, plain []*corev1.PersistentVolume
 
 		// If several volumes refer to the claim, any of them will do.
 		got := i.PVOfClaim(types.UID(word))
-		wantMatching(t, "PVOfClaim", unlessNil(got), where(claimed, isFast), func(v pv) bool {
+		selected := where(claimed, func(v pv) bool { return isNotNamedLikeClaim(v.Name, v.Spec.ClaimRef) })
+		wantMatching(t, "PVOfClaim", unlessNil(got), selected, func(v pv) bool {
 			return v.Spec.ClaimRef.UID == types.UID(word) && (got == nil || got.Name == v.Name)
 		})
 	}

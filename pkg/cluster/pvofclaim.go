@@ -10,13 +10,17 @@ import (
 // IndexPVsByClaim adds the index that PVOfClaim uses. The index has this driver's PersistentVolumes
 // for which selected returns true, by the UID in their claimRef. Select only a few, because each
 // entry costs memory. Call IndexPVsByClaim at most once, before Run.
-func (i *Informers) IndexPVsByClaim(selected func(pv *corev1.PersistentVolume) bool) error {
-	byClaimUID := index{"claimUID", func(obj any) string {
-		if pv := asOwnPV(obj); pv != nil && pv.Spec.ClaimRef != nil && selected(pv) {
-			return string(pv.Spec.ClaimRef.UID)
+func (i *Informers) IndexPVsByClaim(selected func(pvName string, claim *corev1.ObjectReference) bool) error {
+	uidIfSelected := func(pvName string, claim *corev1.ObjectReference) string {
+		if claim == nil || !selected(pvName, claim) {
+			return ""
 		}
-		return ""
-	}}
+		return string(claim.UID)
+	}
+	byClaimUID := pvIndex("claimUID",
+		func(pv *corev1.PersistentVolume) string { return uidIfSelected(pv.Name, pv.Spec.ClaimRef) },
+		func(b *boundPV) string { return uidIfSelected(b.pvName(), b.claimRef()) })
+
 	if err := i.pvs.AddIndexers(i.pvs.guardIndexers(indexers(byClaimUID))); err != nil {
 		return err
 	}

@@ -54,11 +54,10 @@ func (s Settings) isNamedFor(pvName string, claim *corev1.ObjectReference) bool 
 	return volume.NamedAfter(pvName, claim.UID) || s.hasCurrentName(pvName, claim)
 }
 
-// HasEarlierName reports whether pv is named for the claim in its claimRef, but has a different
+// IsEarlierName reports whether a PV is named for the claim in its claimRef, but has a different
 // name than the current flags would give it.
-func (s Settings) HasEarlierName(pv *corev1.PersistentVolume) bool {
-	ref := pv.Spec.ClaimRef
-	return ref != nil && !s.hasCurrentName(pv.Name, ref) && volume.NamedAfter(pv.Name, ref.UID)
+func (s Settings) IsEarlierName(pvName string, claim *corev1.ObjectReference) bool {
+	return !s.hasCurrentName(pvName, claim) && volume.NamedAfter(pvName, claim.UID)
 }
 
 // hasCurrentName reports whether the current flags give this name to the volume of the claim in ref.

@@ -36,7 +36,7 @@ func TestNamesOfEarlierFlags(t *testing.T) {
 		}
 		own, moved := fixture.PV(name).BoundTo(claim).Obj(), fixture.PV(name).BoundTo(later).Obj()
 		for j, s := range namingSettings() {
-			if !s.NamedForItsClaim(own) || s.HasEarlierName(own) != (i != j) || s.NamedForItsClaim(moved) || s.HasEarlierName(moved) {
+			if !s.NamedForItsClaim(own) || s.IsEarlierName(name, own.Spec.ClaimRef) != (i != j) || s.NamedForItsClaim(moved) || s.IsEarlierName(name, moved.Spec.ClaimRef) {
 				t.Errorf("settings %d mistake the claim of %s", j, name)
 			}
 			lock, _ := s.VolumeName(claim.UID)

@@ -14,6 +14,7 @@
 //
 //  1. main.go reads the flags. sweep.go runs the growing sizes, and waits.go the scenarios of -waits.
 //  2. world.go starts the control plane, which own.go and copies.go fill with objects.
+//     realistic.go makes those differ as in real clusters.
 //  3. turns.go lets the compared programs take turns. stage.go is one turn, and subject.go its program.
 //     pagecache.go first puts their executables into the same state.
 //  4. measure.go measures the cost of a volume.
@@ -29,7 +30,7 @@
 //
 // The other files are instruments:
 //
-//   - proxy.go counts API requests, by the kinds of operation.go.
+//   - proxy.go counts API requests, by the kinds of operation.go. upstreams.go has its connections.
 //   - watcher.go watches all PersistentVolumes, and probe.go polls for a single one.
 //   - meters.go reads the counters of an outage, and events.go times the first warnings.
 package main

@@ -44,7 +44,7 @@ type Cache interface {
 	// directory.Directory.KeysOfVolume.
 	PVsInside(keys []string) iter.Seq[*corev1.PersistentVolume]
 	// PVOfClaim returns the PersistentVolume whose claimRef has this UID. It needs to find only those
-	// that were named under earlier values of the --volume-name-* flags; see Settings.HasEarlierName.
+	// that were named under earlier values of the --volume-name-* flags; see Settings.IsEarlierName.
 	PVOfClaim(claim types.UID) *corev1.PersistentVolume
 	// PVsOfClaimName returns the PersistentVolumes of a class whose claimRef has this name, with any UID.
 	PVsOfClaimName(class string, claim types.NamespacedName) []*corev1.PersistentVolume

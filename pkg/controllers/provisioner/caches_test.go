@@ -61,7 +61,7 @@ func (a *apiServer) startCaches(tb testing.TB, s setup) {
 		Handle: provisioning.HandleOf(s.Settings.Driver, s.Translator),
 	})
 	if err == nil {
-		err = a.IndexPVsByClaim(s.Settings.HasEarlierName)
+		err = a.IndexPVsByClaim(s.Settings.IsEarlierName)
 	}
 	if err != nil {
 		tb.Fatal(err)

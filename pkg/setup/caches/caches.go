@@ -62,7 +62,7 @@ func newCaches(
 		return nil, err
 	}
 	// This index finds a claim's PV even if it was named under earlier --volume-name-* flags.
-	if err := informers.IndexPVsByClaim(settings.HasEarlierName); err != nil {
+	if err := informers.IndexPVsByClaim(settings.IsEarlierName); err != nil {
 		return nil, err
 	}
 
