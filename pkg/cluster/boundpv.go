@@ -37,7 +37,7 @@ const (
 	boundClaimNamespace
 	boundClaimName
 	boundClaimUID
-	// The last element of the path is apart, because other fields usually contain it.
+	// The last element of the path is a separate field, because other fields usually contain it.
 	boundPathParent
 	boundPathEnd
 	// The results of takeOwnValues follow, first for the annotations and then for the attributes.

@@ -84,8 +84,8 @@ type Cache struct {
 	prefersPlainLists bool
 	// readyList holds the result of tryPlainList until listAll takes it.
 	readyList runtime.Object
-	// consistentUnless, if not nil, cancels tryPlainList when it is closed before the first list ends.
-	consistentUnless <-chan struct{}
+	// cancelsFirstList, if not nil, cancels the first list of tryPlainList when it is closed.
+	cancelsFirstList <-chan struct{}
 	// cannotStream is closed by noteCannotStream when the reflector first falls back to a plain list.
 	cannotStream     <-chan struct{}
 	noteCannotStream func()

@@ -52,7 +52,7 @@ func (i *Informers) StartFromWatchCache() {
 	// An API server that supports streaming lists serves consistent lists from its cache too. So claims
 	// get a consistent list, unless the cache of classes, which is the quickest to find out, can't stream.
 	i.claims.startsFromWatchCache = true
-	i.claims.consistentUnless = i.classes.cannotStream
+	i.claims.cancelsFirstList = i.classes.cannotStream
 }
 
 // mayBeStale reports whether a synced cache may lack changes from before this process began to work.

@@ -44,7 +44,7 @@ type listReader struct {
 	// ignoresManagedFields, if set, reports whether the cache has no use for the managed fields of an object.
 	ignoresManagedFields func(obj any) bool
 	// canFallBack is true during Cache.tryPlainList, whose list a streaming list can replace if it
-	// fails. Only then do plainListTimeout and plainListJSONBytes apply.
+	// fails. Only then do the limits in plainlist.go apply.
 	canFallBack bool
 }
 
@@ -70,14 +70,16 @@ func (l *listReader) pageReader(c *Cache) pager.ListPageFunc {
 func (l *listReader) list(
 	ctx context.Context, c *Cache, options metav1.ListOptions,
 ) (list runtime.Object, itemBytes int, err error) {
+	options = c.selection.applyTo(options)
+	request := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec)
 	if l.canFallBack {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, plainListTimeout)
 		defer cancel()
+		request.MaxRetries(plainListRetries)
 	}
 
-	options = c.selection.applyTo(options)
-	stream, err := l.client.Get().Resource(l.resource).VersionedParams(&options, scheme.ParameterCodec).Stream(ctx)
+	stream, err := request.Stream(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -85,7 +87,10 @@ func (l *listReader) list(
 	if list, itemBytes, err = l.read(c, bufio.NewReader(stream)); err != nil {
 		return nil, 0, fmt.Errorf("read the list of %s: %w", l.resource, err)
 	}
-	return list, itemBytes, nil
+	if l.canFallBack {
+		err = checkNotOlder(list, c.LastSyncResourceVersion())
+	}
+	return list, itemBytes, err
 }
 
 // readAtOnce reads a list that is not in protobuf, because a proxy has responded in JSON. Like

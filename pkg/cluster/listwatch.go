@@ -187,7 +187,7 @@ func (c *Cache) reuse(key string, trimmed any) any {
 func (c *Cache) startWatch(ctx context.Context, options metav1.ListOptions) (watch.Interface, error) {
 	isStreamingList := options.SendInitialEvents != nil
 	if isStreamingList && c.prefersPlainLists {
-		// The check stands apart, because its failure says nothing about plain lists.
+		// The check isn't part of tryPlainList, because a failed check must not turn off plain lists.
 		if err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil {
 			c.awaitEndOfOutage(ctx, err)
 			return nil, err

@@ -3,10 +3,14 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/klog/v2"
 
 	"github.com/csi-sidecars/external-provisioner/pkg/cluster/apierr"
@@ -21,6 +25,9 @@ const (
 	// plainListJSONBytes limits a response that has to be decoded at once. Without it, a sidecar
 	// behind a proxy that responds in JSON could run out of memory at every start.
 	plainListJSONBytes = 4 << 20
+	// plainListRetries replaces client-go's ten retries after a 429. A busy API server may keep
+	// refusing a large list while it accepts a watch.
+	plainListRetries = 1
 )
 
 // errListedPlainly refuses the streaming list of client-go's reflector after tryPlainList has
@@ -36,10 +43,10 @@ var errListedPlainly = errors.New("a plain list has been read instead")
 func (c *Cache) tryPlainList(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if isFirst := c.LastSyncResourceVersion() == ""; isFirst && c.consistentUnless != nil {
+	if isFirst := c.LastSyncResourceVersion() == ""; isFirst && c.cancelsFirstList != nil {
 		go func() {
 			select {
-			case <-c.consistentUnless:
+			case <-c.cancelsFirstList:
 				cancel()
 			case <-ctx.Done():
 			}
@@ -58,8 +65,8 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 		return true
 	}
 
-	// An API server that is down or busy would refuse a streaming list too. Any other failure may
-	// recur, and a proxy that stalls plain lists would then delay each list by a minute.
+	// These two failures are quick, and usual while an API server restarts. Any other may recur,
+	// and a proxy that stalls plain lists would then delay each list by a minute.
 	if utilnet.IsConnectionRefused(err) || apierrors.IsTooManyRequests(err) {
 		return false
 	}
@@ -71,4 +78,14 @@ func (c *Cache) tryPlainList(ctx context.Context) bool {
 			"resource", c.name, "reason", err.Error())
 	}
 	return false
+}
+
+// checkNotOlder returns an error if a page would take the cache back in time. Even a consistent list
+// can, from a server of kine that lags, whereas a streaming list waits for the cache's version.
+func checkNotOlder(page runtime.Object, cached string) error {
+	listed, _ := meta.NewAccessor().ResourceVersion(page) // A missing version can't be compared.
+	if order, err := resourceversion.CompareResourceVersion(listed, cached); err == nil && order < 0 {
+		return fmt.Errorf("the list has the resource version %s, but the cache already has %s", listed, cached)
+	}
+	return nil
 }

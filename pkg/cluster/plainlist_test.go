@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/csi-sidecars/external-provisioner/pkg/base/wellknown"
 	"github.com/csi-sidecars/external-provisioner/test/util/fakeapi"
 )
 
@@ -126,7 +127,8 @@ func serverWithPVs(t *testing.T, names ...string) *fakeapi.Transport {
 	t.Helper()
 	api := fakeapi.NewTransport()
 	for _, name := range names {
-		if err := api.Tracker().Add(&corev1.PersistentVolume{Name: name}); err != nil {
+		pv := &corev1.PersistentVolume{Name: name, Annotations: map[string]string{wellknown.AnnProvisionedBy: testDriver}}
+		if err := api.Tracker().Add(pv); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -318,6 +320,47 @@ func TestStalledLaterListFallsBackToStreaming(t *testing.T) {
 	})
 }
 
+func TestPlainListThatIsOlderThanTheCacheIsNotUsed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var lags atomic.Bool
+		lagging := serverWithPVs(t, "pv")
+		server := &listRecorder{fault: func(ctx context.Context, r *fakeapi.Request, served *http.Response) (*http.Response, error) {
+			if lags.Load() {
+				return lagging.Serve(ctx, r, fakeapi.UpToDate{}), nil
+			}
+			return served, nil
+		}}
+		informers := server.newInformers(t, InformersConfig{NoStandby: true})
+		server.api.Store(serverWithPVs(t, "pv", "newer"))
+		mustFill(t, informers)
+		var vanished atomic.Bool
+		if _, err := informers.OnPV(func(_, now *corev1.PersistentVolume) { vanished.CompareAndSwap(false, now == nil) }); err != nil {
+			t.Fatal(err)
+		}
+
+		lags.Store(true)
+		listAgain(informers)
+		if vanished.Load() {
+			t.Error("a PV has vanished from the cache")
+		}
+	})
+}
+
+func TestThrottledPlainListIsRetriedOnlyOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server := &listRecorder{fault: func(_ context.Context, r *fakeapi.Request, _ *http.Response) (*http.Response, error) {
+			refusal := r.Refuse(apierrors.NewTooManyRequests("busy", 4))
+			refusal.Header.Set("Retry-After", "4")
+			return refusal, nil
+		}}
+		if delay := mustFill(t, server.newInformers(t, InformersConfig{NoStandby: true})); delay != 4*time.Second {
+			t.Errorf("the caches were filled after %s, want 4s", delay)
+		}
+	})
+}
+
 // The list has an empty first page, and each page takes 40 seconds.
 func TestSlowPlainListIsUsedButNotRepeated(t *testing.T) {
 	t.Parallel()
@@ -380,7 +423,7 @@ func TestListsStayPlainAfterAnOutage(t *testing.T) {
 	}
 }
 
-// The watch of PVs ends with an error and isn't resumed, so only the new list can notice the restore.
+// The restore comes after the check of the last watch, so only the new list can notice it.
 func TestPlainListNoticesACacheThatIsAhead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -388,10 +431,18 @@ func TestPlainListNoticesACacheThatIsAhead(t *testing.T) {
 		informers := server.newInformers(t, InformersConfig{NoStandby: true})
 		backup := server.api.Swap(serverWithPVs(t, "pv", "newer"))
 		mustFill(t, informers)
-		server.takeLists()
 		time.Sleep(time.Minute)
 
-		server.api.Store(backup)
+		restoresAtNextWatch := func(r *http.Request) bool {
+			isWatch := r.URL.Path == "/api/v1/persistentvolumes" && r.URL.Query().Has("watch")
+			if isWatch {
+				server.outage.Store(nil)
+				server.api.Store(backup)
+				server.takeLists()
+			}
+			return isWatch
+		}
+		server.outage.Store(&outage{restoresAtNextWatch, apierrors.NewResourceExpired("too old")})
 		informers.pvs.stopWatch()
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -399,6 +450,7 @@ func TestPlainListNoticesACacheThatIsAhead(t *testing.T) {
 		if err := informers.Supervise(ctx); err == nil {
 			t.Error("the restore of etcd went unnoticed")
 		}
+		synctest.Wait()
 		if lists := server.takeLists()["persistentvolumes"]; lists != nil {
 			t.Errorf("the cache has listed before the check: %q", lists)
 		}
@@ -421,7 +473,9 @@ func TestLimitsOfAPlainListDoNotStopAnOldCluster(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				server := &listRecorder{fault: fault, refusesStreaming: true}
-				mustFill(t, server.newInformers(t, InformersConfig{NoStandby: true}))
+				informers := server.newInformers(t, InformersConfig{})
+				informers.StartFromWatchCache() // This must not apply to PVs.
+				mustFill(t, informers)
 
 				want := []listKind{consistentList, streamingList, consistentList}
 				if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {

@@ -99,21 +99,21 @@ func (t *trimmer) shortClaim(claim *corev1.PersistentVolumeClaim) *shortClaim {
 		}
 	}
 	if extra.deletion != nil || extra.dataSource != nil || extra.dataSourceRef != nil || extra.finalizers != nil {
-		t.shareSourceStrings(extra, short.sourceKey())
+		t.shareSourceStrings(extra)
 		short.extra = new(extra)
 	}
 	return short
 }
 
-// shareSourceStrings changes the data sources of a claim so that their strings take no memory of their
-// own. A claim keeps its data source for life, so after a disaster recovery all claims have one.
-func (t *trimmer) shareSourceStrings(extra claimExtra, sourceKey string) {
+// shareSourceStrings lets the two data sources of a claim share their strings with each other, and with
+// other claims. A claim keeps its data source for life, so after a disaster recovery all claims have one.
+func (t *trimmer) shareSourceStrings(extra claimExtra) {
 	share := func(group, kind, name *string) {
 		if group != nil {
 			*group = t.shared(*group)
 		}
 		*kind = t.shared(*kind)
-		*name = sharedSuffix(*name, sourceKey)
+		*name = t.shared(*name)
 	}
 	if ref := extra.dataSource; ref != nil {
 		share(ref.APIGroup, &ref.Kind, &ref.Name)

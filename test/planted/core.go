@@ -45,7 +45,7 @@ var leftovers = only(provisioner, "TestUnusableVolumeThatMayHoldDataIsKept")
 
 var plainObjects = only("pkg/cluster", "TestCachesActAsIfTheyHeldPlainObjects")
 
-var firstLists = only("pkg/cluster", "TestOnlyTheListsOfACentralSidecarArePlain")
+var plainLists = only("pkg/cluster", "TestOnlyTheListsOfACentralSidecarArePlain")
 
 var wholeCaches = only("pkg/setup/caches", "TestFilteredCachesDecideLikeWholeOnes")
 
@@ -280,24 +280,43 @@ var featureFaults = []coreFault{
 	},
 
 	// Lists and watches.
-	{"StalePVList", firstLists, "pkg/cluster/catchup.go", "i.claims.startsFromWatchCache = true", "$ANCHOR; i.pvs.startsFromWatchCache = $ON"},
+	{
+		"StalePVList", only("pkg/cluster", "TestLimitsOfAPlainListDoNotStopAnOldCluster"),
+		"pkg/cluster/catchup.go", "i.claims.startsFromWatchCache = true", "$ANCHOR; i.pvs.startsFromWatchCache = $ON",
+	},
 	{
 		"DelayedRepeatAwaited", only(deleter, "TestClaimDoesNotWaitForARepeatThatAWatchHoldsBack"), deleter + "/lag.go",
 		"c.deletions.Delayed(pv.UID)", skipped,
 	},
-	{"StalePVCList", firstLists, "pkg/cluster/catchup.go", "i.claims.consistentUnless = i.classes.cannotStream", skipped},
+	{
+		"StalePVCList", plainLists,
+		"pkg/cluster/plainlist.go", "c.readList(ctx, consistentVersion)", "c.readList(ctx, map[bool]string{true: anyVersion}[$ON])",
+	},
+	{
+		"OlderListUsed", only("pkg/cluster", "TestPlainListThatIsOlderThanTheCacheIsNotUsed"),
+		"pkg/cluster/plainlist.go", "order < 0", unmet,
+	},
+	{
+		"ThrottledListRetried", only("pkg/cluster", "TestThrottledPlainListIsRetriedOnlyOnce"),
+		"pkg/cluster/listreader.go", "request.MaxRetries(plainListRetries)", skipped,
+	},
+	{
+		"SlowListRepeated", only("pkg/cluster", "TestSlowPlainListIsUsedButNotRepeated"),
+		"pkg/cluster/plainlist.go", "time.Since(began) < plainListTimeout", "($ANCHOR || $ON)",
+	},
 	{
 		"OldClusterListsFromEtcd", only("pkg/cluster", "TestElectedSidecarOnAnOldClusterDoesNotWaitForEtcd"),
 		"pkg/cluster/listwatch.go", "c.noteCannotStream()", skipped,
 	},
-	{"NodesListPlainly", firstLists, "pkg/cluster/informers.go", "c.prefersPlainLists = !c.fromWatchCache", "$ANCHOR || $ON"},
+	{"NodesListPlainly", plainLists, "pkg/cluster/informers.go", "c.prefersPlainLists = !c.fromWatchCache", "$ANCHOR || $ON"},
 	{
 		"FailedPlainListRepeated", only("pkg/cluster", "TestFailedPlainListFallsBackToStreaming"),
 		"pkg/cluster/plainlist.go", "c.prefersPlainLists = false", skipped,
 	},
 	{
 		"RestoreHiddenByPlainList", only("pkg/cluster", "TestPlainListNoticesACacheThatIsAhead"),
-		"pkg/cluster/listwatch.go", "err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil", "$ANCHOR && !$ON",
+		"pkg/cluster/listwatch.go", "err := c.checkNotAhead(ctx, options.ResourceVersion); err != nil",
+		"err := c.checkNotAhead(ctx, map[bool]string{false: options.ResourceVersion}[$ON]); err != nil",
 	},
 	{
 		"FirstListUnlimited", only("pkg/cluster", "TestFailedPlainListFallsBackToStreaming"),
