@@ -123,8 +123,9 @@ func TestKubeconfigReachesTheClients(t *testing.T) {
 	}
 }
 
-func TestPingsReachTheTransport(t *testing.T) {
-	t.Parallel()
+// http2ConfigOfNode returns the settings of the connection that the sidecar of a node gets.
+func http2ConfigOfNode(t *testing.T) *http.HTTP2Config {
+	t.Helper()
 	var transport http.RoundTripper
 	config := &rest.Config{Host: "https://simulation.invalid"}
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper {
@@ -141,9 +142,21 @@ func TestPingsReachTheTransport(t *testing.T) {
 		}
 		transport = wrapper.WrappedRoundTripper()
 	}
+	return transport.(*http.Transport).HTTP2
+}
+
+func TestPingsReachTheTransport(t *testing.T) {
+	t.Parallel()
 	want := &http.HTTP2Config{SendPingTimeout: 51 * time.Second, PingTimeout: 52 * time.Second}
-	if diff := cmp.Diff(want, transport.(*http.Transport).HTTP2); diff != "" {
+	if diff := cmp.Diff(want, http2ConfigOfNode(t)); diff != "" {
 		t.Errorf("pings (-want +got):\n%s", diff)
+	}
+}
+
+func TestHeapLimitReachesTheTransport(t *testing.T) { //nolint:paralleltest // It changes the limit of the process.
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(heapLimit(32 << 20)))
+	if buffer := http2ConfigOfNode(t).MaxReceiveBufferPerStream; buffer == 0 || buffer > 1<<20 {
+		t.Errorf("a stream's buffer is set to %d bytes in a container of 32Mi", buffer)
 	}
 }
 

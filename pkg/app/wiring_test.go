@@ -126,7 +126,7 @@ func TestEachHiddenConfigHasItsKnownFields(t *testing.T) {
 		reflect.TypeFor[operations.SweeperConfig](): "Leases Nodes Driver",
 		reflect.TypeFor[capacity.SweeperConfig]():   "Client Metadata DriverName Namespace Interval",
 		reflect.TypeFor[cluster.OwnerConfig]():      "Metadata Discovery Namespace Pod Level",
-		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection Pings NoStreamingLists AroundLogin",
+		reflect.TypeFor[cluster.ClientConfig]():     "Version Provisioning Capacity Events OperationsConnection Pings HeapLimit NoStreamingLists AroundLogin",
 		reflect.TypeFor[process.HTTPConfig]():       "Address MetricsPath Pprof",
 		reflect.TypeFor[trace.Config]():             "Endpoint Ratio Headers CAFile Version Instance",
 	} {
