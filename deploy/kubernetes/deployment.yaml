@@ -97,7 +97,7 @@ spec:
             memory: 20Mi
           # Do not set a CPU limit: throttling can delay the renewal of the lease. docs/tuning.md explains the memory limit.
           # limits:
-          #   memory: 128Mi # for 30,000 volumes and 1,000 Pending PVCs
+          #   memory: 128Mi # for 20,000 volumes and 1,000 Pending PVCs
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true
