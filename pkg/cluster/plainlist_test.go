@@ -123,6 +123,14 @@ func (s *listRecorder) takeLists() map[string][]listKind {
 	return lists
 }
 
+// assertListsOfPVs compares the lists of PVs since the last call of takeLists with want.
+func (s *listRecorder) assertListsOfPVs(t *testing.T, want []listKind) {
+	t.Helper()
+	if diff := cmp.Diff(want, s.takeLists()["persistentvolumes"]); diff != "" {
+		t.Errorf("lists of PVs (-want +got):\n%s", diff)
+	}
+}
+
 func serverWithPVs(t *testing.T, names ...string) *fakeapi.Transport {
 	t.Helper()
 	api := fakeapi.NewTransport()
@@ -277,17 +285,13 @@ func TestFailedPlainListFallsBackToStreaming(t *testing.T) {
 					t.Errorf("the caches were filled after %s, want %s", delay, tc.wantDelay)
 				}
 				want := []listKind{consistentList, streamingList}
-				if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
-					t.Errorf("lists of PVs (-want +got):\n%s", diff)
-				}
+				server.assertListsOfPVs(t, want)
 				if err := informers.pvs.LastError(); err != nil {
 					t.Errorf("the reflector has seen the failure, and so backed off: %v", err)
 				}
 
 				listAgain(informers)
-				if diff := cmp.Diff([]listKind{streamingList}, server.takeLists()["persistentvolumes"]); diff != "" {
-					t.Errorf("later lists of PVs (-want +got):\n%s", diff)
-				}
+				server.assertListsOfPVs(t, []listKind{streamingList})
 			})
 		})
 	}
@@ -314,9 +318,7 @@ func TestStalledLaterListFallsBackToStreaming(t *testing.T) {
 		}
 		listAgain(informers)
 		want := []listKind{consistentList, streamingList, streamingList}
-		if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
-			t.Errorf("lists of PVs (-want +got):\n%s", diff)
-		}
+		server.assertListsOfPVs(t, want)
 	})
 }
 
@@ -377,9 +379,7 @@ func TestSlowPlainListIsUsedButNotRepeated(t *testing.T) {
 
 		listAgain(informers)
 		want := []listKind{consistentList, consistentList, streamingList}
-		if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
-			t.Errorf("pages and lists of PVs (-want +got):\n%s", diff)
-		}
+		server.assertListsOfPVs(t, want)
 	})
 }
 
@@ -407,17 +407,13 @@ func TestListsStayPlainAfterAnOutage(t *testing.T) {
 
 				server.outage.Store(&outage{tc.fails, tc.err})
 				listAgain(informers)
-				if diff := cmp.Diff(tc.want, server.takeLists()["persistentvolumes"]); diff != "" {
-					t.Errorf("lists of PVs during the outage (-want +got):\n%s", diff)
-				}
+				server.assertListsOfPVs(t, tc.want)
 
 				server.outage.Store(nil)
 				time.Sleep(5 * time.Minute)
 				server.takeLists()
 				listAgain(informers)
-				if diff := cmp.Diff([]listKind{consistentList}, server.takeLists()["persistentvolumes"]); diff != "" {
-					t.Errorf("later lists of PVs (-want +got):\n%s", diff)
-				}
+				server.assertListsOfPVs(t, []listKind{consistentList})
 			})
 		})
 	}
@@ -478,9 +474,7 @@ func TestLimitsOfAPlainListDoNotStopAnOldCluster(t *testing.T) {
 				mustFill(t, informers)
 
 				want := []listKind{consistentList, streamingList, consistentList}
-				if diff := cmp.Diff(want, server.takeLists()["persistentvolumes"]); diff != "" {
-					t.Errorf("lists of PVs (-want +got):\n%s", diff)
-				}
+				server.assertListsOfPVs(t, want)
 			})
 		})
 	}
